@@ -3,20 +3,20 @@ package cluster
 import (
 	"testing"
 
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
 func TestStoppedAgentsAreReportedUntilTheyAreGone(t *testing.T) {
-	s, nodes := state.New(), map[string]state.Node{
+	s, records := state.New(), map[string]state.Node{
 		"stopped": {}, "gone": {Gone: &state.Gone{}}, "restarted": {Incarnation: 1}, "drained": {Availability: state.Drained},
 	}
-	seen := []reconcile.Sighting{{Node: "stopped", Presence: reconcile.PresenceAlive}}
+	seen := []nodes.Sighting{{Node: "stopped", Presence: nodes.PresenceAlive}}
 	var item state.Item
-	for name, node := range nodes {
+	for name, node := range records {
 		node.Name = name
 		item = append(item, state.Set(name, node))
-		seen = append(seen, reconcile.Sighting{Node: name, Presence: reconcile.PresenceLeft})
+		seen = append(seen, nodes.Sighting{Node: name, Presence: nodes.PresenceLeft})
 	}
 	if _, err := s.Try(s.View().At, []state.Item{item}); err != nil {
 		t.Fatal(err)

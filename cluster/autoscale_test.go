@@ -10,8 +10,9 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/scaling"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -36,7 +37,7 @@ func TestScaledByAServer(t *testing.T) {
 	r := newRig(t)
 	r.push("fleet", revision{id: "c1", stacks: "shop\n  web web:1"})
 	r.start(setup{sources: []state.Source{{Name: "fleet"}}})
-	r.status("shop", reconcile.Synced, "")
+	r.status("shop", status.Synced, "")
 
 	svc, _ := r.View().Services.Get("shop/web")
 	spec, _ := r.View().Specs.Get(svc.Value.Target)
@@ -49,8 +50,8 @@ func TestScaledByAServer(t *testing.T) {
 		t.Helper()
 		r.until(fmt.Sprintf("there are %d tasks %s", tasks, why), func(v *state.View) bool {
 			r.obey(v)
-			st, _ := reconcile.StatusOf(v, "shop")
-			settled := !slices.ContainsFunc(st.Services[0].Tasks, func(t reconcile.TaskStatus) bool { return t.Done.IsZero() })
+			st, _ := status.OfStack(v, "shop")
+			settled := !slices.ContainsFunc(st.Services[0].Tasks, func(t status.TaskStatus) bool { return t.Done.IsZero() })
 			return settled && st.Ready && st.Services[0].Ready == tasks && st.Services[0].Reason.ID == why
 		})
 	}
@@ -63,7 +64,7 @@ func TestScaledByAServer(t *testing.T) {
 		t.Errorf("%d entries were written while nothing changed", now-index)
 	}
 	jobs.Store(-1)
-	has(3, reconcile.ReasonUnmeasured)
+	has(3, scaling.ReasonUnmeasured)
 	jobs.Store(25)
 	has(3, "")
 

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/member/recovery"
 	"github.com/gitopsd/gitopsd/cluster/store"
 	"github.com/gitopsd/gitopsd/cluster/store/blob"
 	"github.com/gitopsd/gitopsd/cluster/store/seal"
@@ -51,14 +52,14 @@ func (n *Node) backup(t *testing.T, person *seal.Key) []byte {
 }
 
 // restored is what a backup makes in a directory, for a node with an id and a key; cluster = "" is the same cluster.
-func restored(t testing.TB, file []byte, person, key *seal.Key, dir, id, cluster string) Restored {
+func restored(t testing.TB, file []byte, person, key *seal.Key, dir, id, cluster string) recovery.Restored {
 	t.Helper()
 	blobs, err := blob.Open(blob.Options{Dir: filepath.Join(dir, "blobs")})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer blobs.Close()
-	out, err := Restore(bytes.NewReader(file), Restoring{
+	out, err := recovery.Restore(bytes.NewReader(file), recovery.Restoring{
 		Person: person, Log: store.Options{Dir: filepath.Join(dir, "log"), ID: id}, Blobs: blobs, Key: key, Cluster: cluster, Now: time.Now(),
 	})
 	if err != nil {
@@ -68,7 +69,7 @@ func restored(t testing.TB, file []byte, person, key *seal.Key, dir, id, cluster
 }
 
 // restore makes a machine what a backup says.
-func (m *machine) restore(file []byte, person *seal.Key, cluster string) Restored {
+func (m *machine) restore(file []byte, person *seal.Key, cluster string) recovery.Restored {
 	m.w.t.Helper()
 	return restored(m.w.t, file, person, m.key, m.dir, "n-"+m.name, cluster)
 }

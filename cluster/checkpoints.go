@@ -5,12 +5,12 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/data/volumeops"
 	"github.com/gitopsd/gitopsd/cluster/data/workflow"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-func (n *Node) undoNotes(ctx context.Context, b *manifest.Bundle, steps []reconcile.Step) []string {
+func (n *Node) undoNotes(ctx context.Context, b *manifest.Bundle, steps []plan.Step) []string {
 	return volumeops.UndoNotes(ctx, n.Host(), b, steps)
 }
 

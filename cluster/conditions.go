@@ -9,17 +9,15 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/member/recovery"
 	"github.com/gitopsd/gitopsd/cluster/transport/gossip"
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
-
-// ReasonEvicted is the reason ID for a node that its cluster no longer accepts.
-const ReasonEvicted = state.ReasonEvicted
 
 // Conditions returns the problems that affect this node's view of all stacks. See
 // [api.ConditionReporter].
 func (n *Node) Conditions() []state.Reason {
 	if why := n.member.Eviction(); why != "" {
-		return []state.Reason{{ID: ReasonEvicted, Message: why}}
+		return []state.Reason{{ID: state.ReasonEvicted, Message: why}}
 	}
 	if why, paused := recovery.Pending(n.View()); paused {
 		return []state.Reason{why}
@@ -30,12 +28,12 @@ func (n *Node) Conditions() []state.Reason {
 // ReasonAgentStopped is the reason ID for a node whose agent has stopped and may still return in time.
 const ReasonAgentStopped = "node.agent-stopped"
 
-// stoppedAgents reports the nodes whose tasks nobody observes, until [reconcile.LeftGrace] ends and they are gone.
-func stoppedAgents(v *state.View, seen []reconcile.Sighting) (out []api.Notice) {
+// stoppedAgents reports the nodes whose tasks nobody observes, until [nodes.LeftGrace] ends and they are gone.
+func stoppedAgents(v *state.View, seen []nodes.Sighting) (out []api.Notice) {
 	for _, s := range seen {
 		e, known := v.Nodes.Get(s.Node)
 		isCurrent := known && e.Value.Gone == nil && s.Incarnation >= e.Value.Incarnation
-		if !isCurrent || s.Presence != reconcile.PresenceLeft || e.Value.Availability == state.Drained {
+		if !isCurrent || s.Presence != nodes.PresenceLeft || e.Value.Availability == state.Drained {
 			continue
 		}
 		out = append(out, api.Notice{Node: e.Value.Name, Action: "start gitopsd there", Reason: state.Reason{

@@ -34,7 +34,7 @@ func TestRemovedNodeReportsIt(t *testing.T) {
 		a.do(api.Operation{Kind: api.OpNodeRemove, Node: "b"})
 		b.until("it reports its removal", func(*state.View) bool {
 			got := b.Conditions()
-			return len(got) == 1 && got[0].ID == ReasonEvicted
+			return len(got) == 1 && got[0].ID == state.ReasonEvicted
 		})
 	})
 }

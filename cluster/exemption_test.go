@@ -5,8 +5,8 @@ import (
 	"testing/fstest"
 
 	"github.com/gitopsd/gitopsd/policy"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 )
 
 func TestExemptionEndsWithTheOwner(t *testing.T) {
@@ -24,14 +24,14 @@ func TestExemptionEndsWithTheOwner(t *testing.T) {
 	r.push("data", revision{id: "d1", stacks: data})
 	s := setup{policy: policy.Options{Source: src}, sources: []state.Source{{Name: "shop"}, {Name: "data"}}}
 	r.start(s)
-	r.status("cache", reconcile.Synced, "")
+	r.status("cache", status.Synced, "")
 	r.push("shop", revision{id: "c2", stacks: shop})
 	isGone := func(v *state.View) bool { r.obey(v); return v.Stacks.Ref("cache") == nil }
 	r.until("cache is removed", isGone)
 	r.push("data", revision{id: "d2", stacks: data + cache})
-	r.status("cache", reconcile.Blocked, "was granted to source shop; one for this stack needs `source: data`")
+	r.status("cache", status.Blocked, "was granted to source shop; one for this stack needs `source: data`")
 	r.push("data", revision{id: "d3", stacks: data})
 	r.until("cache is removed again", isGone)
 	r.push("shop", revision{id: "c3", stacks: shop + cache})
-	r.status("cache", reconcile.Synced, "")
+	r.status("cache", status.Synced, "")
 }

@@ -3,76 +3,13 @@ package cluster
 import (
 	"context"
 	"io"
-	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/control/peer"
-	"github.com/gitopsd/gitopsd/cluster/control/transfer"
-	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
 	"github.com/gitopsd/gitopsd/cluster/member/membership"
-	"github.com/gitopsd/gitopsd/cluster/member/recovery"
-	"github.com/gitopsd/gitopsd/cluster/store"
-	"github.com/gitopsd/gitopsd/cluster/store/blob"
 	"github.com/gitopsd/gitopsd/reconcile/team"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
-
-// Reason IDs that this package records.
-const (
-	ReasonByPerson  = control.ReasonByOperator  // a user requested the change
-	ReasonFetch     = admission.ReasonFetch     // a source cannot be fetched
-	ReasonNewPolicy = admission.ReasonNewPolicy // a new policy is active
-	ReasonNoPolicy  = admission.ReasonNoPolicy  // the policy source has not been loaded
-)
-
-type (
-	// Source is a Git source with its plaintext credentials.
-	Source = admission.Source
-	// Credentials authenticate access to a source.
-	Credentials = admission.Credentials
-	// Tip is the latest commit of a source, or the error from polling it.
-	Tip = admission.Tip
-	// Loaded is a fetched, verified and rendered revision.
-	Loaded = admission.Loaded
-	// Sources fetches and renders revisions.
-	Sources = admission.Sources
-	// ImageShare exports and imports image content.
-	ImageShare = replication.ImageShare
-	// Member is the configuration that a node needs to be part of a multi-node cluster.
-	Member = membership.Member
-	// Facts are the attributes that a node submits when it joins.
-	Facts = membership.Facts
-	// Link is the Raft transport over the cluster port.
-	Link = membership.Link
-	// Survey describes the effect of recovering the cluster from one server.
-	Survey = recovery.Survey
-	// MissingFile is a repository file that a retained revision needs and a node lacks.
-	MissingFile = recovery.MissingFile
-	// Restoring is the destination of a restore.
-	Restoring = recovery.Restoring
-	// Restored summarizes a restored backup.
-	Restored = recovery.Restored
-)
-
-// SourceOf converts an API request to a source.
-func SourceOf(s api.SourceSpec) Source { return admission.SourceOf(s) }
-
-// NewLink returns a link for a node that advertises the given host:port.
-func NewLink(address string) *Link { return membership.NewLink(address) }
-
-// NewSurvey inspects a stopped node. It fails if the cluster cannot be recovered from that node.
-func NewSurvey(log *store.Survivor, node string, blobs *blob.Store) (Survey, error) {
-	return recovery.NewSurvey(log, node, blobs)
-}
-
-// Recover makes a stopped node the only voter, after copying its Raft log to the directory aside.
-func Recover(log *store.Survivor, node, aside string, now time.Time) error {
-	return recovery.Recover(log, node, aside, now)
-}
-
-// Restore creates a node's Raft log and files from a backup. After an error, discard what it wrote.
-func Restore(r io.Reader, to Restoring) (Restored, error) { return recovery.Restore(r, to) }
 
 // Backup prepares a backup of the cluster state. It works only on servers. See [api.Backups].
 func (n *Node) Backup(ctx context.Context, req api.BackupRequest) (api.Backup, error) {

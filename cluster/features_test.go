@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/gc"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -36,7 +36,7 @@ func TestWorkerWritesOnlyItsOwnRecords(t *testing.T) {
 			}
 		}
 		apply(state.Item{notes.Set("x", "shared"), notes.OnNode("removed").Set("x", "left over")})
-		apply(reconcile.Collect(fork.View()).Items...)
+		apply(gc.Collect(fork.View()).Items...)
 		for r, want := range map[state.Records[string]]string{own: "hello", notes: "shared", notes.OnNode("removed"): ""} {
 			if e, _ := r.Get(fork.View(), "x"); e.Value != want {
 				t.Errorf("after garbage collection %s is %q, want %q", r, e.Value, want)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/api/report"
+	"github.com/gitopsd/gitopsd/cluster/member/membership"
 	"github.com/gitopsd/gitopsd/cluster/store"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -20,7 +21,7 @@ func (m *machine) seedLog(t *testing.T, changes ...state.Change) {
 	t.Helper()
 	address := m.at(m.port)
 	st, err := store.Open(store.Options{
-		Dir: filepath.Join(m.dir, "log"), ID: "n-" + m.name, Address: address, Network: NewLink(address),
+		Dir: filepath.Join(m.dir, "log"), ID: "n-" + m.name, Address: address, Network: membership.NewLink(address),
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -9,8 +9,9 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
 	"github.com/gitopsd/gitopsd/policy"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/forecast"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -35,7 +36,7 @@ func (n *Node) passGate(ctx context.Context, op api.Operation, items []state.Ite
 		stacks[stack] = true
 	}
 	for _, stack := range state.Keys(stacks) {
-		steps, deploys := reconcile.Starts(before, after, stack)
+		steps, deploys := forecast.Starts(before, after, stack)
 		more, err := n.reviewer.CheckOperation(ctx, after, stack, admission.PolicyItems(steps, stack), deploys)
 		if err != nil {
 			return nil, err
@@ -107,7 +108,7 @@ func startsStopped(v *state.View, op api.Operation) []policy.Item {
 	e, _ := v.Stacks.Get(op.Stack)
 	for _, name := range serviceNames(v, &e.Value) {
 		isSelected := op.Service == "" || op.Service == name
-		if isSelected && len(reconcile.HoldsOn(v, op.Stack, name)) > 0 {
+		if isSelected && len(deployment.HoldsOn(v, op.Stack, name)) > 0 {
 			services = append(services, name)
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/gitopsd/gitopsd/fixtures/scenario"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 )
 
 // bans returns a policy that denies the services with some images.
@@ -218,7 +219,7 @@ func TestPullAlwaysStartsTheJudgedDigest(t *testing.T) {
 	}
 	move("sha256:root")
 	r.merge("fleet", revision{id: "c3", stacks: fmt.Sprintf(web, "two")})
-	r.status("shop", reconcile.Blocked, "the image is root's")
+	r.status("shop", status.Blocked, "the image is root's")
 }
 
 func TestPlanOfUnchangedStackIgnoresAMovedTag(t *testing.T) {
@@ -241,13 +242,13 @@ func TestWorseUserOfATagCounts(t *testing.T) {
 	r.allows(api.Operation{Kind: api.OpRefresh, Service: "a"})
 	r.outcome(state.Deployed)
 	r.merge("rules", revision{id: "p1", policy: onlyUsers})
-	r.status("shop", reconcile.Blocked, "the image is root's")
+	r.status("shop", status.Blocked, "the image is root's")
 
 	// A better image is the way out.
 	move("sha256:b 1000")
 	r.allows(api.Operation{Kind: api.OpRefresh})
 	r.runsDigest("a", "sha256:b")
-	r.status("shop", reconcile.Synced, "")
+	r.status("shop", status.Synced, "")
 }
 
 func TestJudgedDigestNeedsNoRegistry(t *testing.T) {
@@ -276,7 +277,7 @@ func TestRollbackJudgesTheDigestThatItRestores(t *testing.T) {
 		r.outcome(state.Deployed)
 	}
 	r.merge("rules", revision{id: "p1", policy: onlyUsers})
-	r.status("shop", reconcile.Synced, "")
+	r.status("shop", status.Synced, "")
 	r.denies(api.Operation{Kind: api.OpRollback}, "the image is root's")
 }
 
@@ -286,7 +287,7 @@ func TestRestoreWaivesOnlyTheHoldsAboutItsData(t *testing.T) {
 	r := startShop(t, bans(), "  db db:1 monitor=1ms port=8080:80\n  cache cache:1 monitor=1ms", setup{})
 	to := *r.View().Stacks.Ref("shop").Value.Applied
 	r.merge("fleet", revision{id: "c1", stacks: stacks})
-	r.status("shop", reconcile.Synced, "")
+	r.status("shop", status.Synced, "")
 	r.merge("fleet", revision{id: "c2", stacks: stacks + "\nblog\n  web web:1 port=8080:80"})
 	for restored, want := range map[string]string{
 		"":         "[port.takeover data.starts-empty]",
@@ -311,12 +312,12 @@ func TestDeniedCanaryAdvisesNoPromotion(t *testing.T) {
 	r.merge("fleet", revision{id: "c1", stacks: "shop\n" + fmt.Sprintf(web, 2)})
 	step := func(v *state.View) string {
 		r.obey(v)
-		st, _ := reconcile.StatusOf(v, "shop")
+		st, _ := status.OfStack(v, "shop")
 		return st.Services[0].Canary.Message
 	}
 	r.until("the canary waits", func(v *state.View) bool { return strings.Contains(step(v), "gitopsctl promote") })
 	r.merge("rules", revision{id: "p1", policy: bans("web:2")})
-	r.status("shop", reconcile.Blocked, "Banned")
+	r.status("shop", status.Blocked, "Banned")
 	if got := step(r.View()); strings.Contains(got, "gitopsctl promote") || !strings.Contains(got, "gitopsctl abort") {
 		t.Errorf("the step is %q", got)
 	}

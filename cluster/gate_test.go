@@ -11,8 +11,8 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/tasks/taskops"
 	"github.com/gitopsd/gitopsd/fixtures/scenario"
 	"github.com/gitopsd/gitopsd/policy"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 )
 
 func textFile(text string) *fstest.MapFile { return &fstest.MapFile{Data: []byte(text)} }
@@ -29,9 +29,9 @@ func TestNothingThatPolicyDeniesStarts(t *testing.T) {
 	r.push("fleet", revision{id: "c1", stacks: "net\n  wg vpn:1 monitor=1ms\n  web web:1 monitor=1ms\n  tick vpn:1 job schedule=0_3_1_1_*"})
 	r.install = func(n *Node) { n.Add(taskops.New(n.Host())) }
 	r.start(setup{sources: []state.Source{{Name: "fleet"}, {Name: "rules", Policy: true}}})
-	r.status("net", reconcile.Synced, "")
+	r.status("net", status.Synced, "")
 	r.push("rules", revision{id: "p2", policy: fstest.MapFS{"vpn.rego": noVPN}})
-	r.status("net", reconcile.Blocked, "No VPN")
+	r.status("net", status.Blocked, "No VPN")
 	try := func(op api.Operation) (string, error) {
 		op.ID, op.Stack = api.NewRequestID(), "net"
 		res, err := r.Operate(t.Context(), op)
@@ -78,7 +78,7 @@ func TestPolicyWithUnusedInputIsRefused(t *testing.T) {
 	r.push("rules", revision{id: "p1", policy: fstest.MapFS{"vpn.rego": noVPN}})
 	r.push("fleet", revision{id: "c1", stacks: "net\n  wg vpn:1"})
 	r.start(s)
-	r.status("net", reconcile.Blocked, "No VPN")
+	r.status("net", status.Blocked, "No VPN")
 	refused := func(accepted, text string) {
 		t.Helper()
 		r.until("the refusal "+text, func(v *state.View) bool {
@@ -99,8 +99,8 @@ func TestPolicyWithUnusedInputIsRefused(t *testing.T) {
 	r.stop()
 	r.push("fleet", revision{id: "c2", stacks: "net\n  wg vpn:1\nother\n  wg vpn:1\nshop\n  web web:1 monitor=1ms"})
 	r.start(s)
-	r.status("other", reconcile.Blocked, "No VPN")
-	r.status("shop", reconcile.Synced, "")
+	r.status("other", status.Blocked, "No VPN")
+	r.status("shop", status.Synced, "")
 	r.push("rules", misplaced)
 	refused("p3", "old/policy.yaml")
 }
@@ -117,7 +117,7 @@ func TestExemptionIsAnnounced(t *testing.T) {
 	r.at("2030-01-06T12:00:00Z")
 	r.push("fleet", revision{id: "c1", stacks: "net\n  wg vpn:1 monitor=1ms"})
 	r.start(setup{policy: policy.Options{Source: src}, sources: []state.Source{{Name: "fleet"}}})
-	r.status("net", reconcile.Synced, "")
+	r.status("net", status.Synced, "")
 	if notices := r.reviewer.Notices(r.View()); len(notices) > 0 {
 		t.Errorf("15 days before: %v", notices)
 	}

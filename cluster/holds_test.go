@@ -7,8 +7,9 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/fixtures/scenario"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 )
 
 func TestApprovalsSelectHeldStacks(t *testing.T) {
@@ -25,7 +26,7 @@ func TestApprovalsSelectHeldStacks(t *testing.T) {
 	if _, err := operate(api.Operation{Kind: api.OpSourceAdd, SourceSpec: &source}); err != nil {
 		t.Fatal(err)
 	}
-	r.status("shop", reconcile.Synced, "")
+	r.status("shop", status.Synced, "")
 	for i, name := range []string{"a", "b", "c"} {
 		stacks += fmt.Sprintf("\n%s\n  web web:1 port=%d:80", name, 8080+i)
 		r.push("fleet", revision{id: name + "2", stacks: stacks})
@@ -52,7 +53,7 @@ func TestApprovalsSelectHeldStacks(t *testing.T) {
 		evidence := api.EvidenceIn(r.View(), r.wall())
 		var held []string
 		for _, concern := range api.Concerns(evidence) {
-			if concern.Reason == reconcile.ReasonPortTakeover {
+			if concern.Reason == accept.ReasonPortTakeover {
 				held = append(held, concern.Subject)
 			}
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/member/recovery"
 	"github.com/gitopsd/gitopsd/cluster/store"
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -63,7 +64,7 @@ func (l *leader) beginTerm(ctx context.Context) error {
 }
 
 // Now returns the time used for decisions.
-func (l *leader) Now() reconcile.Now {
+func (l *leader) Now() plan.Now {
 	now := l.now()
 	now.Led = l.electedAt
 	return now
@@ -154,9 +155,6 @@ func (l *leader) bootstrap(ctx context.Context) error {
 	return nil
 }
 
-// ReasonStandstill is the reason ID of the event that records a period without a leader.
-const ReasonStandstill = state.ReasonStandstill
-
 // minLeaderlessPeriod is the shortest recorded period without a leader. Elections and restarts take
 // less.
 const minLeaderlessPeriod = 15 * time.Second
@@ -175,7 +173,7 @@ func (l *leader) recordLeaderlessPeriod(ctx context.Context) error {
 	event := state.Set(state.EventKey(now.Log, 0), state.Event{
 		Time: now.Wall.UTC(), Kind: "standstill", Actor: "leader",
 		Reason: state.Reason{
-			ID: ReasonStandstill,
+			ID: state.ReasonStandstill,
 			Message: fmt.Sprintf("no leader for %s (or less, after a power cut or a jump of the clock); scheduling was paused, "+
 				"and tasks on running nodes continued", gap.Round(time.Second)),
 		},

@@ -11,13 +11,14 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
 	"github.com/gitopsd/gitopsd/cluster/keeper/lease"
-	"github.com/gitopsd/gitopsd/reconcile"
+	leaserules "github.com/gitopsd/gitopsd/reconcile/lease"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
 // A node periodically asks the leader which of its exclusive tasks may keep running. The leader
 // verifies its leadership and grants those assigned to the node, unless the node is gone. A lease
-// counts from the request, so it ends at most [reconcile.LeaseTime] after the leader's check, and
+// counts from the request, so it ends at most [lease.LeaseTime] after the leader's check, and
 // the scheduler knows when a lost node's leases have expired.
 const (
 	leaseRenewInterval = 2 * time.Second
@@ -38,20 +39,20 @@ type grants struct {
 
 // fence computes a liveness plan and atomically stops granting leases to the nodes that it declares
 // lost.
-func (g *grants) fence(observe func() reconcile.Plan) reconcile.Plan {
+func (g *grants) fence(observe func() plan.Plan) plan.Plan {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	plan := observe()
-	g.pending = g.pending || !plan.Empty()
-	for _, s := range plan.Steps {
-		if s.Action == reconcile.ActGone || s.Action == reconcile.ActStuck {
+	planned := observe()
+	g.pending = g.pending || !planned.Empty()
+	for _, s := range planned.Steps {
+		if s.Action == plan.ActGone || s.Action == plan.ActStuck {
 			if g.fenced == nil {
 				g.fenced = map[string]bool{}
 			}
 			g.fenced[s.Node] = true
 		}
 	}
-	return plan
+	return planned
 }
 
 // resolve records that no liveness proposal is in flight, so the state alone decides again.
@@ -98,7 +99,7 @@ func (n *Node) Lease(ctx context.Context, from string, tasks []string) ([]string
 	}
 	v := n.View()
 	for _, id := range tasks {
-		if reconcile.Leasable(v, from, id) {
+		if leaserules.Leasable(v, from, id) {
 			granted = append(granted, id)
 		}
 	}
@@ -107,7 +108,7 @@ func (n *Node) Lease(ctx context.Context, from string, tasks []string) ([]string
 
 // runLeaseWatch is the controller that records which nodes have stopped renewing their leases.
 func (l *leader) runLeaseWatch(ctx context.Context, c control.Leader) error {
-	var watch reconcile.LeaseWatch
+	var watch leaserules.Watch
 	for seen, isNeeded := uint64(0), false; ; {
 		v, now := c.View(), time.Now()
 		if seen == 0 || control.TablesChanged(v, seen, "tasks", "specs") {
@@ -147,7 +148,7 @@ func (n *Node) runLeaseRenewal(ctx context.Context, _ control.State) error {
 		view := n.View()
 		if control.TablesChanged(view, seen, "tasks", "specs") {
 			before := tasks
-			tasks = reconcile.Leased(view, n.cfg.ID)
+			tasks = leaserules.Leased(view, n.cfg.ID)
 			due = due || slices.ContainsFunc(tasks, func(id string) bool { return !slices.Contains(before, id) })
 		}
 		seen = view.Index
@@ -180,7 +181,7 @@ func (n *Node) renewLeases(ctx context.Context, tasks []string) error {
 	if err != nil {
 		return err
 	}
-	return n.cfg.Leases.Renew(granted, asked+reconcile.LeaseTime)
+	return n.cfg.Leases.Renew(granted, asked+leaserules.LeaseTime)
 }
 
 func (n *Node) requestLeases(ctx context.Context, tasks []string) ([]string, error) {

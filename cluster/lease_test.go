@@ -6,7 +6,8 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/keeper/lease"
-	"github.com/gitopsd/gitopsd/reconcile"
+	leaserules "github.com/gitopsd/gitopsd/reconcile/lease"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -46,8 +47,8 @@ func TestLeasesEndBeforeANodeIsGone(t *testing.T) {
 	if err := b.renewLeases(t.Context(), []string{mine, others, "shop/none.1.1"}); err != nil {
 		t.Fatal(err)
 	}
-	if left := book.Left(mine); left <= reconcile.LeaseTime-(lease.Now()-asked) {
-		t.Errorf("the lease lasts %s, want %s from the question on", left, reconcile.LeaseTime)
+	if left := book.Left(mine); left <= leaserules.LeaseTime-(lease.Now()-asked) {
+		t.Errorf("the lease lasts %s, want %s from the question on", left, leaserules.LeaseTime)
 	}
 	if left := book.Left(others); left > 0 {
 		t.Errorf("it has a lease of %s for a task of another node", left)
@@ -64,12 +65,12 @@ func TestLeasesEndBeforeANodeIsGone(t *testing.T) {
 		return got
 	}
 	asking := make(chan []string, 1)
-	a.grants.fence(func() reconcile.Plan {
+	a.grants.fence(func() plan.Plan {
 		go func() {
 			got, _ := b.requestLeases(t.Context(), []string{mine})
 			asking <- got
 		}()
-		return reconcile.Plan{Steps: []reconcile.Step{{Action: reconcile.ActGone, Node: b.id()}}, Items: []state.Item{nil}}
+		return plan.Plan{Steps: []plan.Step{{Action: plan.ActGone, Node: b.id()}}, Items: []state.Item{nil}}
 	})
 	if got := <-asking; len(got) > 0 {
 		t.Errorf("%v got a lease when the leader had looked at what gossip says", got)

@@ -12,6 +12,9 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/cluster/member/membership"
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/gc"
+	"github.com/gitopsd/gitopsd/reconcile/nodes"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -110,8 +113,8 @@ func (l *leader) recordLiveness(ctx context.Context, v *state.View) (bool, error
 		return false, nil
 	}
 	l.gossipChanged = pool.Changed() // subscribe before reading Members
-	plan := l.grants.fence(func() (plan reconcile.Plan) {
-		plan, l.nodesWake = reconcile.Observe(v, membership.Liveness(pool.Members(), l.cfg.Store.Unreached(),
+	plan := l.grants.fence(func() (plan plan.Plan) {
+		plan, l.nodesWake = nodes.Observe(v, membership.Liveness(pool.Members(), l.cfg.Store.Unreached(),
 			l.cfg.Now()), l.Now())
 		return plan
 	})
@@ -146,7 +149,7 @@ func (l *leader) decideStacks(ctx context.Context, view *state.View) (bool, erro
 }
 
 // ProposePlan commits a plan. Conflicting items are skipped and decided again from the newer view.
-func (l *leader) ProposePlan(ctx context.Context, plan *reconcile.Plan, view *state.View) error {
+func (l *leader) ProposePlan(ctx context.Context, plan *plan.Plan, view *state.View) error {
 	reconcile.WordEvents(view, plan)
 	for _, s := range plan.Steps {
 		l.log.Info("plan", "action", string(s.Action), "source", s.Source, "stack", s.Stack, "service", s.Service,
@@ -186,7 +189,7 @@ func (l *leader) collectGarbage(ctx context.Context) error {
 		return nil
 	}
 	view := l.View()
-	plan := reconcile.Collect(view)
+	plan := gc.Collect(view)
 	plan.Items = append(plan.Items, l.members.CollectExpired(view)...)
 	if err := l.ProposePlan(ctx, &plan, view); err != nil {
 		return err

@@ -22,7 +22,8 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/transport/trust"
 	"github.com/gitopsd/gitopsd/fixtures/bubble"
 	"github.com/gitopsd/gitopsd/fixtures/wait"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/nodes"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -167,7 +168,7 @@ func TestBubbleLeaveAndReturn(t *testing.T) {
 		gone := func() bool { e, _ := a.View().Nodes.Get(c.id()); return e.Value.Gone != nil }
 
 		c.stop()
-		time.Sleep(reconcile.LeftGrace / 2)
+		time.Sleep(nodes.LeftGrace / 2)
 		if gone() {
 			t.Error("c is gone before its time is up")
 		}
@@ -175,7 +176,7 @@ func TestBubbleLeaveAndReturn(t *testing.T) {
 		agree(a, b, c)
 
 		c.stop()
-		time.Sleep(reconcile.LeftGrace)
+		time.Sleep(nodes.LeftGrace)
 		a.until("c is gone", func(*state.View) bool { return gone() })
 		a.do(label("c", "x", "1"))
 		c.start()
@@ -253,7 +254,7 @@ func TestBubbleRollingRestart(t *testing.T) {
 			t.Errorf("the labels are %v, want %v", e.Value.Labels, want)
 		}
 		for _, e := range a.View().Events.All() {
-			if e.Value.Kind == string(reconcile.ActGone) || e.Value.Kind == string(reconcile.ActStuck) {
+			if e.Value.Kind == string(plan.ActGone) || e.Value.Kind == string(plan.ActStuck) {
 				t.Errorf("it was said: %s", e.Value.Reason)
 			}
 		}
@@ -275,7 +276,7 @@ func TestBubbleRestartOfAll(t *testing.T) {
 			a.start()
 			c.stop()
 			c.start()
-			time.Sleep(reconcile.LeftGrace / 2)
+			time.Sleep(nodes.LeftGrace / 2)
 			a.do(label("c", "x", "1"))
 			if gone(a.View()) {
 				t.Fatal("b is gone before its time is up")
@@ -286,7 +287,7 @@ func TestBubbleRestartOfAll(t *testing.T) {
 				agree(a, b, c)
 			}
 		}
-		time.Sleep(reconcile.LeftGrace)
+		time.Sleep(nodes.LeftGrace)
 		a.until("b is gone", gone)
 	})
 }

@@ -20,7 +20,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/store"
 	"github.com/gitopsd/gitopsd/cluster/transport/gossip"
 	"github.com/gitopsd/gitopsd/cluster/transport/trust"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -118,7 +118,7 @@ func TestAddressIsTaken(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		a := w.first("a")
 		token := a.word(state.RoleWorker)
-		_, err := w.machine("x").present(a, token, func(f *Facts) { f.Node.Port = a.at(a.port) })
+		_, err := w.machine("x").present(a, token, func(f *membership.Facts) { f.Node.Port = a.at(a.port) })
 		refused(t, "an address that is taken", err, trust.CodeRequest, "--advertise")
 	})
 }
@@ -164,7 +164,7 @@ func TestWorkersSwapAddresses(t *testing.T) {
 		}
 		follows(b)
 		follows(c)
-		time.Sleep(reconcile.LeftGrace) // simulated; the grace period would use up the deadline below
+		time.Sleep(nodes.LeftGrace) // simulated; the grace period would use up the deadline below
 		a.until("the third is gone", func(v *state.View) bool { e, _ := v.Nodes.Get(d.id()); return e.Value.Gone != nil })
 		c.stop()
 		c.address = d.address
@@ -408,7 +408,7 @@ func TestTwoMachinesAtOnce(t *testing.T) {
 		a := w.first("a")
 		var candidates []trust.Candidate
 		for _, name := range []string{"x", "y"} {
-			facts, err := json.Marshal(Facts{Node: w.machine(name).self(), Overlay: overlayOfTests})
+			facts, err := json.Marshal(membership.Facts{Node: w.machine(name).self(), Overlay: overlayOfTests})
 			if err != nil {
 				t.Fatal(err)
 			}

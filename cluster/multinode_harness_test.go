@@ -20,7 +20,9 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/keeper/lease"
+	"github.com/gitopsd/gitopsd/cluster/member/membership"
 	"github.com/gitopsd/gitopsd/cluster/network"
+	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/cluster/store"
 	"github.com/gitopsd/gitopsd/cluster/store/blob"
 	"github.com/gitopsd/gitopsd/cluster/store/seal"
@@ -114,47 +116,47 @@ type machine struct {
 
 // stock are the images of a machine: digests by reference, and what was taken from others. A piece is called as its digest, and has it as its content.
 type stock struct {
-	worker.Images
+	runtime.Images
 	mu    sync.Mutex
 	here  map[string]string
 	taken []string
 }
 
-func (s *stock) Local(_ context.Context, ref, _ string) (worker.Image, error) {
+func (s *stock) Local(_ context.Context, ref, _ string) (runtime.Image, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if _, pinned, ok := strings.Cut(ref, "@"); ok {
 		for _, digest := range s.here {
 			if digest == pinned {
-				return worker.Image{Ref: ref, Digest: digest}, nil
+				return runtime.Image{Ref: ref, Digest: digest}, nil
 			}
 		}
 	}
 	if digest := s.here[ref]; digest != "" {
-		return worker.Image{Ref: ref, Digest: digest}, nil
+		return runtime.Image{Ref: ref, Digest: digest}, nil
 	}
-	return worker.Image{}, worker.ErrNotFound
+	return runtime.Image{}, runtime.ErrNotFound
 }
 
 func (s *stock) Content(_ context.Context, digest string) (io.ReadCloser, int64, error) {
 	return io.NopCloser(strings.NewReader(digest)), int64(len(digest)), nil
 }
 
-func (s *stock) Take(ctx context.Context, ref, digest, _ string, open func(context.Context, string) (io.ReadCloser, int64, error)) (worker.Image, error) {
+func (s *stock) Take(ctx context.Context, ref, digest, _ string, open func(context.Context, string) (io.ReadCloser, int64, error)) (runtime.Image, error) {
 	piece, size, err := open(ctx, digest)
 	if err != nil {
-		return worker.Image{}, err
+		return runtime.Image{}, err
 	}
 	defer piece.Close()
 	b, err := io.ReadAll(piece)
 	if err != nil || string(b) != digest || int(size) != len(b) {
-		return worker.Image{}, fmt.Errorf("%d bytes of %d: %q: %w", len(b), size, b, err)
+		return runtime.Image{}, fmt.Errorf("%d bytes of %d: %q: %w", len(b), size, b, err)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.taken = append(s.taken, digest)
 	s.here[ref] = digest
-	return worker.Image{Ref: ref, Digest: digest}, nil
+	return runtime.Image{Ref: ref, Digest: digest}, nil
 }
 
 func (*stock) Prune(context.Context, []string, time.Time) ([]string, error) { return nil, nil }
@@ -232,8 +234,8 @@ func (m *machine) word(role state.Role) trust.Token {
 }
 
 // present shows a token to another machine, once.
-func (m *machine) present(to *machine, token trust.Token, change func(*Facts)) (*trust.Identity, error) {
-	facts := Facts{Node: m.self(), Overlay: overlayOfTests}
+func (m *machine) present(to *machine, token trust.Token, change func(*membership.Facts)) (*trust.Identity, error) {
+	facts := membership.Facts{Node: m.self(), Overlay: overlayOfTests}
 	if change != nil {
 		change(&facts)
 	}
@@ -313,7 +315,7 @@ func (m *machine) start() {
 	} else {
 		record.Block = "10.128.0.0/20"
 	}
-	link := NewLink(m.at(m.port))
+	link := membership.NewLink(m.at(m.port))
 	st, err := store.Open(store.Options{Dir: filepath.Join(m.dir, "log"), ID: id, Address: m.at(m.port), Network: link, Join: m.held != nil, Logger: m.w.log})
 	if err != nil {
 		t.Fatal(err)
@@ -329,7 +331,7 @@ func (m *machine) start() {
 	cfg := Config{
 		ID: id, Record: record, Cluster: cl, Version: "1.0.0", Store: st, Sources: m.w.hub, Blobs: blobs, Key: m.key, Policy: m.w.engine, Images: m.images, Now: m.clock, Logger: m.w.log,
 		Controllers: m.w.controllers, Leases: m.w.leases,
-		Member: &Member{
+		Member: &membership.Member{
 			Identity: m.held, IdentityFile: filepath.Join(m.dir, "identity.pem"), Incarnation: m.starts, Bind: m.at(m.port), GossipBind: m.at(m.port + 1), Link: link, Server: m.server,
 			Listen: m.listen, Dial: m.dial, Transport: transport,
 			PickBlock:     func(pool, taken []netip.Prefix) (netip.Prefix, error) { return network.PickBlock(pool, taken, 20) },
@@ -433,12 +435,12 @@ func (m *machine) do(op api.Operation) api.Result {
 }
 
 // idle is a runtime without containers.
-type idle struct{ worker.Runtime }
+type idle struct{ runtime.Runtime }
 
-func (idle) List(context.Context) ([]worker.Container, error) { return nil, nil }
+func (idle) List(context.Context) ([]runtime.Container, error) { return nil, nil }
 
-func (idle) Watch(ctx context.Context, changed func(worker.Event)) error {
-	changed(worker.Event{})
+func (idle) Watch(ctx context.Context, changed func(runtime.Event)) error {
+	changed(runtime.Event{})
 	<-ctx.Done()
 	return ctx.Err()
 }
@@ -478,8 +480,8 @@ func end(all ...*machine) {
 	g.Wait()
 }
 
-type noStats struct{ worker.Inspector }
+type noStats struct{ runtime.Inspector }
 
-func (noStats) Stats(context.Context, string) (worker.Stats, error) {
-	return worker.Stats{}, worker.ErrNotFound
+func (noStats) Stats(context.Context, string) (runtime.Stats, error) {
+	return runtime.Stats{}, runtime.ErrNotFound
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/keeper/lease"
 	"github.com/gitopsd/gitopsd/cluster/transport/gossip"
 	"github.com/gitopsd/gitopsd/fixtures/wait"
-	"github.com/gitopsd/gitopsd/reconcile"
+	leaserules "github.com/gitopsd/gitopsd/reconcile/lease"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -73,8 +73,8 @@ func TestFirstExclusiveTaskOfAnIdleNodeGetsItsLeaseAtOnce(t *testing.T) {
 		a.exclusives(a)
 		synctest.Wait()
 		left := w.leases.Left(state.TaskID("shop", "web", 1, 1))
-		if left > reconcile.LeaseTime || left < reconcile.LeaseTime-(lease.Now()-asked) {
-			t.Errorf("the lease lasts %s, want %s from the request on", left, reconcile.LeaseTime)
+		if left > leaserules.LeaseTime || left < leaserules.LeaseTime-(lease.Now()-asked) {
+			t.Errorf("the lease lasts %s, want %s from the request on", left, leaserules.LeaseTime)
 		}
 	})
 }

@@ -57,7 +57,7 @@ func TestNodesJoinAndForward(t *testing.T) {
 		return err == nil && len(list) == 3 && votes == 1
 	})
 	for name, e := range a.View().Secrets.All() {
-		if (e.Value.Keys[c.id()] != nil) != (name[0] != '.' || name == secrets.GossipKeys) {
+		if (e.Value.Keys[c.id()] != nil) != (name[0] != '.' || name == vault.GossipKeys) {
 			t.Errorf("the secret %s is sealed to the worker, or not: %v", name, e.Value.Keys[c.id()] != nil)
 		}
 		if e.Value.Keys[b.id()] == nil {
@@ -108,19 +108,19 @@ func TestMachinesThatAreRefused(t *testing.T) {
 		for _, c := range []struct {
 			what   string
 			token  trust.Token
-			change func(*Facts)
+			change func(*membership.Facts)
 			code   trust.Code
 			word   string
 		}{
 			{"a token that another machine used", used, nil, trust.CodeTokenUsed, "node rm"},
 			{"a token of another cluster", other, nil, trust.CodeOtherCluster, "token create"},
 			{"a token that nobody made", unknown, nil, trust.CodeTokenUnknown, "token create"},
-			{"a name that is taken", fresh, func(f *Facts) { f.Node.Name = "b" }, trust.CodeNameTaken, "--name"},
-			{"a log that it can't read", fresh, func(f *Facts) { f.Node.Format = state.Format - 1 }, trust.CodeVersion, "install gitopsd 1.0.0"},
-			{"another overlay", fresh, func(f *Facts) { f.Overlay = "routes" }, trust.CodeRequest, "--overlay"},
-			{"no address", fresh, func(f *Facts) { f.Node.Port = "" }, trust.CodeRequest, "lacks an address"},
-			{"an address of another kind", fresh, func(f *Facts) { f.Node.Port = "[fd00::7]:7440" }, trust.CodeRequest, "--advertise"},
-			{"no room for its tasks", fresh, func(f *Facts) { f.Taken = []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")} }, trust.CodeRequest, "no free address block"},
+			{"a name that is taken", fresh, func(f *membership.Facts) { f.Node.Name = "b" }, trust.CodeNameTaken, "--name"},
+			{"a log that it can't read", fresh, func(f *membership.Facts) { f.Node.Format = state.Format - 1 }, trust.CodeVersion, "install gitopsd 1.0.0"},
+			{"another overlay", fresh, func(f *membership.Facts) { f.Overlay = "routes" }, trust.CodeRequest, "--overlay"},
+			{"no address", fresh, func(f *membership.Facts) { f.Node.Port = "" }, trust.CodeRequest, "lacks an address"},
+			{"an address of another kind", fresh, func(f *membership.Facts) { f.Node.Port = "[fd00::7]:7440" }, trust.CodeRequest, "--advertise"},
+			{"no room for its tasks", fresh, func(f *membership.Facts) { f.Taken = []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")} }, trust.CodeRequest, "no free address block"},
 		} {
 			_, err := w.machine("x").present(a, c.token, c.change)
 			refused(t, c.what, err, c.code, c.word)
@@ -197,7 +197,7 @@ func TestNodeIsRemoved(t *testing.T) {
 		if took := time.Since(began); took > 10*time.Second {
 			t.Errorf("it is cut off and has no key any more after %s", took)
 		}
-		if _, err := c.cfg.Key.Open(mustSecret(t, a.View(), secrets.GossipKeys), c.id()); err == nil {
+		if _, err := c.cfg.Key.Open(mustSecret(t, a.View(), vault.GossipKeys), c.id()); err == nil {
 			t.Error("the removed node opens the new key of the gossip")
 		}
 		a.until("nothing is sealed to it", func(v *state.View) bool {
@@ -358,7 +358,7 @@ func TestAllWereOffForAWeek(t *testing.T) {
 			})
 		}
 		v := a.View()
-		if _, last, ok := v.Events.Last(); !ok || last.Value.Reason.ID != ReasonStandstill || !strings.Contains(last.Value.Reason.Message, "no leader for 168h0m") {
+		if _, last, ok := v.Events.Last(); !ok || last.Value.Reason.ID != state.ReasonStandstill || !strings.Contains(last.Value.Reason.Message, "no leader for 168h0m") {
 			t.Errorf("the last event is %+v", last.Value)
 		}
 		if late := w.wall().Sub(api.WallTime(v, v.At)); late.Abs() > time.Minute {

@@ -13,8 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/cluster/store/blob"
-	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/fixtures/wait"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -120,10 +120,10 @@ func TestImagesComeFromWhoHasThem(t *testing.T) {
 		a := w.first("a")
 		b, c := a.join("b", state.RoleServer), a.join("c", state.RoleWorker)
 		of := func(name string) string { return blob.Digest([]byte(name)) }
-		if _, err := c.Node.images.Resolve(t.Context(), "web:1", ""); !errors.Is(err, worker.ErrNotFound) {
+		if _, err := c.Node.images.Resolve(t.Context(), "web:1", ""); !errors.Is(err, runtime.ErrNotFound) {
 			t.Errorf("nobody has it: %v", err)
 		}
-		if _, err := c.Node.images.Fetch(t.Context(), "web:1", of("w"), ""); !errors.Is(err, worker.ErrNotFound) {
+		if _, err := c.Node.images.Fetch(t.Context(), "web:1", of("w"), ""); !errors.Is(err, runtime.ErrNotFound) {
 			t.Errorf("nobody has it: %v", err)
 		}
 		for _, m := range []*machine{a, b} {

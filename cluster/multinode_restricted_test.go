@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -115,7 +115,7 @@ func TestRestrictedWorkerGetsOnlyWhatItsTasksUse(t *testing.T) {
 		edge.images.mu.Lock()
 		edge.images.here["own:1"] = digests[0]
 		edge.images.mu.Unlock()
-		if _, err := a.Node.images.Resolve(t.Context(), "own:1", ""); !errors.Is(err, worker.ErrNotFound) {
+		if _, err := a.Node.images.Resolve(t.Context(), "own:1", ""); !errors.Is(err, runtime.ErrNotFound) {
 			t.Errorf("the server accepts an image from it: %v", err)
 		}
 	})

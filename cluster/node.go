@@ -40,7 +40,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/store/seal"
 	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/policy"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -53,7 +53,7 @@ type Config struct {
 	Version string
 
 	Store   *store.Store
-	Sources Sources
+	Sources admission.Sources
 	Blobs   *blob.Store
 	Key     *seal.Key
 	// Policy applies while there is no policy source. OwnPolicy reports that it has custom rules,
@@ -62,14 +62,14 @@ type Config struct {
 	OwnPolicy bool
 	Harden    policy.Defaults
 	// Initial lists sources to add if they do not exist.
-	Initial []Source
+	Initial []admission.Source
 
 	// Images enables image transfers between nodes. It may be nil.
-	Images ImageShare
+	Images transfer.ImageShare
 	// Leases tracks the leases of exclusive tasks. If it is nil, the node runs none.
 	Leases *lease.Book
 	// Member enables clustering. If it is nil, the node is standalone.
-	Member *Member
+	Member *membership.Member
 	// Controllers run in addition to the built-in ones.
 	Controllers []control.Controller
 
@@ -86,9 +86,9 @@ type Node struct {
 	peers  peer.Set
 
 	member   *membership.Manager
-	secrets  *secrets.Vault
-	files    *replication.Files
-	images   *replication.Images
+	secrets  *vault.Vault
+	files    *transfer.Files
+	images   *transfer.Images
 	reviewer *admission.Reviewer
 	meter    *measure.Meter
 	logs     *logs.Reader
@@ -121,7 +121,7 @@ func New(cfg Config, w worker.Config) *Node {
 	}
 	n := &Node{cfg: cfg, log: cfg.Logger.With("node", cfg.ID), requests: make(chan func(*leader))}
 	s := nodeState{n}
-	n.secrets = secrets.New(s, secrets.Config{ID: cfg.ID, Key: cfg.Key, Logger: n.log})
+	n.secrets = vault.New(s, vault.Config{ID: cfg.ID, Key: cfg.Key, Logger: n.log})
 	n.member = membership.New(s, membership.Config{ID: cfg.ID, Record: cfg.Record, Version: cfg.Version,
 		Member: cfg.Member, Store: cfg.Store, Key: cfg.Key, Secrets: n.secrets, Consistent: n.Consistent,
 		RuntimeFault: func() error {
@@ -133,7 +133,7 @@ func New(cfg Config, w worker.Config) *Node {
 	if cfg.Member != nil {
 		n.peers.Dialer = n.member
 	}
-	transfers := replication.Config{
+	transfers := transfer.Config{
 		ID:          cfg.ID,
 		Peers:       n.peers,
 		Raft:        n,
@@ -142,7 +142,7 @@ func New(cfg Config, w worker.Config) *Node {
 		Images:      cfg.Images,
 		Logger:      n.log,
 	}
-	n.files, n.images = replication.NewFiles(s, transfers), replication.NewImages(s, transfers)
+	n.files, n.images = transfer.NewFiles(s, transfers), transfer.NewImages(s, transfers)
 	if cfg.Member != nil && cfg.Images != nil {
 		w.Peers = n.images
 	}
@@ -219,8 +219,8 @@ func (n *Node) Run(ctx context.Context) error {
 	return g.Wait()
 }
 
-func (n *Node) now() reconcile.Now {
-	return reconcile.Now{Log: n.cfg.Store.Now(), Wall: n.cfg.Now(), Calendar: n.cfg.Calendar}
+func (n *Node) now() plan.Now {
+	return plan.Now{Log: n.cfg.Store.Now(), Wall: n.cfg.Now(), Calendar: n.cfg.Calendar}
 }
 
 // View returns the node's latest snapshot of the cluster state.
@@ -264,7 +264,7 @@ func (n *Node) propose(ctx context.Context, cmd state.Command) (state.Result, er
 // nodeState implements [control.State]. Node cannot, because its Propose method serves peers.
 type nodeState struct{ *Node }
 
-func (s nodeState) Now() reconcile.Now { return s.now() }
+func (s nodeState) Now() plan.Now { return s.now() }
 
 func (s nodeState) Propose(ctx context.Context, cmd state.Command) (state.Result, error) {
 	return s.propose(ctx, cmd)

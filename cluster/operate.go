@@ -259,5 +259,5 @@ func (l *leader) commitRevision(
 func (n *Node) auditEvent(op api.Operation, rev manifest.Revision, message string) state.Event {
 	return state.Event{Time: n.cfg.Now().UTC(), Kind: string(op.Kind), Source: op.Source, Stack: op.Stack,
 		Service: op.Service, Task: op.Task, Revision: rev, Actor: op.Actor, From: op.From,
-		Reason: state.Reason{ID: ReasonByPerson, Message: message}}
+		Reason: state.Reason{ID: control.ReasonByOperator, Message: message}}
 }

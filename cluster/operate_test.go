@@ -17,11 +17,14 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
 	"github.com/gitopsd/gitopsd/cluster/store"
 	"github.com/gitopsd/gitopsd/fixtures/scenario"
 	"github.com/gitopsd/gitopsd/fixtures/wait"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/accept"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -75,7 +78,7 @@ func TestChangedSourceIsVerifiedAgain(t *testing.T) {
 		t.Helper()
 		r.until("the source wants a signature of "+mode, func(v *state.View) bool {
 			e, _ := v.Sources.Get("fleet")
-			return len(e.Value.Waiting) == 1 && e.Value.Waiting[0].ID == reconcile.ReasonUnsigned && strings.Contains(e.Value.Waiting[0].Message, "("+mode+")")
+			return len(e.Value.Waiting) == 1 && e.Value.Waiting[0].ID == accept.ReasonUnsigned && strings.Contains(e.Value.Waiting[0].Message, "("+mode+")")
 		})
 	}
 	waits("ssh")
@@ -109,7 +112,7 @@ func changedWhileFetched(t *testing.T, fetch func(r *rig, next revision) error) 
 	r.push("fleet", revision{id: "c1", stacks: "shop\n  web web:1"})
 	began, goOn := make(chan struct{}), make(chan struct{})
 	begin := sync.OnceFunc(func() { close(began) })
-	r.loads = func(src Source) {
+	r.loads = func(src admission.Source) {
 		if r.head("fleet").id == "c2" && src.Verify == "" {
 			begin()
 			<-goOn
@@ -127,7 +130,7 @@ func changedWhileFetched(t *testing.T, fetch func(r *rig, next revision) error) 
 	}
 	r.until("the source wants a signature", func(v *state.View) bool {
 		e, _ := v.Sources.Get("fleet")
-		return len(e.Value.Waiting) == 1 && e.Value.Waiting[0].ID == reconcile.ReasonUnsigned
+		return len(e.Value.Waiting) == 1 && e.Value.Waiting[0].ID == accept.ReasonUnsigned
 	})
 	if e, _ := r.View().Sources.Get("fleet"); e.Value.Accepted.Commit != scenario.Commit("c1") || e.Value.Trouble != nil {
 		t.Errorf("the source: %+v", e.Value)
@@ -166,8 +169,8 @@ func TestOvertakenCommit(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	told := func(id string) Tip {
-		return Tip{Source: "fleet", Revision: manifest.Revision{Ref: "main", Commit: scenario.Commit(id)}}
+	told := func(id string) admission.Tip {
+		return admission.Tip{Source: "fleet", Revision: manifest.Revision{Ref: "main", Commit: scenario.Commit(id)}}
 	}
 	still := func(t *testing.T, r *rig, id string) {
 		t.Helper()
@@ -178,7 +181,7 @@ func TestOvertakenCommit(t *testing.T) {
 	t.Run("while it is taken in", func(t *testing.T) {
 		r, lead := begin(t)
 		began, goOn := make(chan struct{}), make(chan struct{})
-		r.loads = func(Source) {
+		r.loads = func(admission.Source) {
 			if r.head("fleet").id == "c2" {
 				close(began)
 				<-goOn
@@ -275,7 +278,7 @@ func TestCredentialsChangeWithTheirSource(t *testing.T) {
 		if !ok {
 			return "", 0
 		}
-		var c Credentials
+		var c admission.Credentials
 		if err := r.secrets.OpenJSON(".source/rules", &c); err != nil {
 			t.Fatal(err)
 		}
@@ -425,7 +428,7 @@ func TestFullDiskDuringSync(t *testing.T) {
 	r.push("fleet", revision{id: "c1", stacks: "shop\n  web web:1"})
 	r.start(setup{sources: []state.Source{{Name: "fleet"}}})
 	r.until("shop is there", func(v *state.View) bool { _, ok := v.Stacks.Get("shop"); return ok })
-	r.hub.loads = func(Source) { fill() }
+	r.hub.loads = func(admission.Source) { fill() }
 	r.push("fleet", revision{id: "c2", stacks: "shop\n  web web:2"})
 	_, err := r.Operate(t.Context(), api.Operation{Kind: api.OpSync, ID: api.NewRequestID(), Source: "fleet"})
 	if !errors.Is(err, store.ErrStorage) || api.KindOf(err) == api.Invalid {
@@ -456,7 +459,7 @@ func TestPinnedAndSuspended(t *testing.T) {
 	} {
 		if step.kind == api.OpSuspend {
 			e, _ := r.View().Stacks.Get("shop")
-			e.Value.Pinned = &state.Reason{ID: reconcile.ReasonRolledBack, Message: "rolled back"}
+			e.Value.Pinned = &state.Reason{ID: plan.ReasonRolledBack, Message: "rolled back"}
 			r.put(state.Set("shop", e.Value))
 		}
 		res, err := r.Operate(t.Context(), api.Operation{Kind: step.kind, ID: api.NewRequestID(), Actor: "ann", Stack: "shop"})
@@ -616,7 +619,7 @@ func TestSourceAddedAgainAsItIs(t *testing.T) {
 	add(false)
 	r.until("the first revision waits", func(v *state.View) bool { e, _ := v.Sources.Get("fleet"); return len(e.Value.Waiting) > 0 })
 	add(true)
-	r.status("shop", reconcile.Synced, "")
+	r.status("shop", status.Synced, "")
 }
 
 // All tasks of a stack that does not follow Git keep the same value of a secret, also those that start again.

@@ -7,10 +7,13 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
-	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/runtime"
+	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
 	"github.com/gitopsd/gitopsd/policy"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/images"
+	"github.com/gitopsd/gitopsd/reconcile/operate"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/team"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -19,22 +22,22 @@ import (
 var _ admission.SignatureChecker = nodeState{}
 
 // CheckSignature lets plans ask the gate that this node's tasks pass.
-func (s nodeState) CheckSignature(ctx context.Context, rules policy.NodeRules, image worker.GatedImage) *worker.Refusal {
+func (s nodeState) CheckSignature(ctx context.Context, rules policy.NodeRules, image taskrun.GatedImage) *taskrun.Refusal {
 	return s.worker.CheckSignature(ctx, rules, image)
 }
 
 // resolveImages resolves tags again, and refuses a new digest that nodes would not start. Pinning it would keep the
 // service from healing.
 func (n *Node) resolveImages(
-	ctx context.Context, spec manifest.Stack, refs []reconcile.ImageRef,
-) ([]reconcile.ImageRef, error) {
+	ctx context.Context, spec manifest.Stack, refs []images.Ref,
+) ([]images.Ref, error) {
 	resolved, err := n.reviewer.ResolveImages(ctx, spec, refs)
-	ctx = worker.PullAs(ctx, team.ScopeOfStack(n.View(), spec.Name))
+	ctx = runtime.PullAs(ctx, team.ScopeOfStack(n.View(), spec.Name))
 	for i, ref := range resolved {
 		if ref.Digest == refs[i].Digest {
 			continue
 		}
-		image := worker.GatedImage{Stack: spec.Name, Ref: ref.Image, Digest: ref.Digest, Platform: ref.Platform}
+		image := taskrun.GatedImage{Stack: spec.Name, Ref: ref.Image, Digest: ref.Digest, Platform: ref.Platform}
 		if refusal := n.worker.CheckImage(ctx, image); refusal != nil {
 			return nil, api.Deniedf(refusal.ID, "%s/%s: %s", spec.Name, ref.Service, refusal.Message)
 		}
@@ -45,18 +48,18 @@ func (n *Node) resolveImages(
 // resolveTags is resolveImages for a command. If a tag that no task uses cannot be resolved, as that of an update which
 // failed for lack of its image, the others still are, and the note says so.
 func (n *Node) resolveTags(
-	ctx context.Context, v *state.View, stack state.Stack, refs []reconcile.ImageRef,
-) (resolved []reconcile.ImageRef, note string, err error) {
+	ctx context.Context, v *state.View, stack state.Stack, refs []images.Ref,
+) (resolved []images.Ref, note string, err error) {
 	spec := admission.AppliedSpec(v, stack)
-	if reconcile.WentBack(stack) && len(stack.History) > 0 { // a new digest deploys the failed release again
-		if failed, isStored := reconcile.Rendered(v, stack.History[0].Release); isStored {
+	if deployment.WentBack(stack) && len(stack.History) > 0 { // a new digest deploys the failed release again
+		if failed, isStored := v.Rendered(stack.History[0].Release); isStored {
 			spec = failed
 		}
 	}
 	if resolved, err = n.resolveImages(ctx, spec, refs); err == nil {
 		return resolved, "", nil
 	}
-	inUse := slices.DeleteFunc(slices.Clone(refs), func(ref reconcile.ImageRef) bool {
+	inUse := slices.DeleteFunc(slices.Clone(refs), func(ref images.Ref) bool {
 		svc, _ := v.Services.Get(state.ServiceKey(stack.Name, ref.Service))
 		c := v.ServiceSpec(svc.Value.Target).Container(ref.Container)
 		return c == nil || c.Image != ref.Image
@@ -76,18 +79,18 @@ func (n *Node) refreshImages(ctx context.Context, op api.Operation) (api.Result,
 	if !ok {
 		return api.Result{}, api.NotFoundf("stack", op.Stack, control.Keys(v.Stacks))
 	}
-	refs, note, err := n.resolveTags(ctx, v, st.Value, reconcile.ImageRefs(v, op.Stack, op.Service))
+	refs, note, err := n.resolveTags(ctx, v, st.Value, images.Refs(v, op.Stack, op.Service))
 	if err != nil {
 		return api.Result{}, err
 	}
-	req := reconcile.RefreshRequest{Stack: op.Stack, Images: refs, IsCanary: op.Canary}
-	bases := reconcile.BaseImageRefs(v, op.Stack, op.Service)
+	req := images.Request{Stack: op.Stack, Images: refs, IsCanary: op.Canary}
+	bases := images.BaseRefs(v, op.Stack, op.Service)
 	if req.Bases, err = n.reviewer.ResolveImages(ctx, admission.AppliedSpec(v, st.Value), bases); err != nil {
 		return api.Result{}, err
 	}
 	return n.operateInLoop(ctx, op, func(l *leader, ctx context.Context, op api.Operation) (api.Result, error) {
 		v := l.View()
-		r, err := reconcile.PlanRefresh(v, req, l.Now().Log)
+		r, err := operate.Refresh(v, req, l.Now().Log)
 		if err != nil {
 			return api.Result{}, api.Conflictf("%v", err)
 		}
@@ -110,7 +113,7 @@ func (n *Node) restart(ctx context.Context, op api.Operation) (api.Result, error
 		return n.operateInLoop(ctx, op, (*leader).restartJoined)
 	}
 	st, _ := v.Stacks.Get(op.Stack)
-	refs := slices.DeleteFunc(reconcile.ImageRefs(v, op.Stack, op.Service), func(ref reconcile.ImageRef) bool {
+	refs := slices.DeleteFunc(images.Refs(v, op.Stack, op.Service), func(ref images.Ref) bool {
 		return ref.PullPolicy != manifest.PullAlways
 	})
 	refs, lookupErr := n.resolveImages(ctx, admission.AppliedSpec(v, st.Value), refs)

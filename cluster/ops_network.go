@@ -5,14 +5,14 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/operate"
 )
 
 // setBalancing turns virtual IPs and the routing mesh on or off for deployed services.
 func (l *leader) setBalancing(ctx context.Context, op api.Operation) (api.Result, error) {
-	request := reconcile.Balancing{Stack: op.Stack, Service: op.Service, Enable: op.Kind == api.OpNetworkEnable}
+	request := operate.Balancing{Stack: op.Stack, Service: op.Service, Enable: op.Kind == api.OpNetworkEnable}
 	request.VIPRange = op.Network.VIPRange
-	items, message, err := reconcile.SetBalancing(l.View(), request)
+	items, message, err := operate.SetBalancing(l.View(), request)
 	if err != nil {
 		return api.Result{}, api.Conflictf("%v", err)
 	}

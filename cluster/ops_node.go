@@ -7,12 +7,15 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/cluster/disk/volumeid"
 	"github.com/gitopsd/gitopsd/cluster/member/recovery"
 	"github.com/gitopsd/gitopsd/cluster/store"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/nodes"
+	"github.com/gitopsd/gitopsd/reconcile/operate"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 )
 
 // updateNode changes the availability or labels of a node.
@@ -48,7 +51,7 @@ func (l *leader) confirmGone(ctx context.Context, op api.Operation) (api.Result,
 			id = old
 		}
 	}
-	item, message, err := reconcile.ConfirmGone(v, id)
+	item, message, err := operate.ConfirmGone(v, id)
 	if err != nil {
 		return api.Result{}, api.Conflictf("%v", err)
 	}
@@ -79,7 +82,7 @@ func (n *Node) leadNode(ctx context.Context, r feature.Request, _ struct{}) (api
 	}
 	at := slices.IndexFunc(servers, func(s store.Server) bool { return s.ID == id && s.Voter })
 	switch {
-	case reconcile.IsNodeLost(v, id):
+	case nodes.IsLost(v, id):
 		return api.Result{}, api.Conflictf("%s is unreachable; see `gitopsctl node ls`", node.Name)
 	case at < 0:
 		return api.Result{}, api.Conflictf("%s has no vote, so it cannot lead; see VOTE in `gitopsctl node ls`", node.Name)
@@ -116,7 +119,7 @@ func (l *leader) releaseVolume(ctx context.Context, op api.Operation) (api.Resul
 	}
 	if op.Kind == api.OpVolumeForget {
 		message := fmt.Sprintf("forgot volume %s on %s; its data stays on disk", next.Name, on)
-		services, tasks := reconcile.VolumeUsers(v, op.Volume)
+		services, tasks := volumes.Users(v, op.Volume)
 		if len(services) > 0 {
 			message += fmt.Sprintf(", and the next task of %s may start with an empty volume on any node",
 				strings.Join(services, ", "))
@@ -130,6 +133,6 @@ func (l *leader) releaseVolume(ctx context.Context, op api.Operation) (api.Resul
 	if next.Removing != nil {
 		return api.Result{Index: v.Index, Message: message}, nil
 	}
-	next.Removing = &state.Reason{ID: ReasonByPerson, Message: "by " + op.Actor}
+	next.Removing = &state.Reason{ID: control.ReasonByOperator, Message: "by " + op.Actor}
 	return l.commit(ctx, op, message, state.Item{state.Put(op.Volume, e.Version, next)})
 }

@@ -11,7 +11,10 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
 	"github.com/gitopsd/gitopsd/cluster/deploy/filediff"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/accept"
+	"github.com/gitopsd/gitopsd/reconcile/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/operate"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -55,7 +58,7 @@ func (n *Node) checkRollbackTarget(
 
 // isRepeatedRollback keeps two operators who react to one incident from going back twice.
 func isRepeatedRollback(s *state.Stack, op api.Operation) bool {
-	isRolledBack := s.IsRollback() && s.Pinned.ID == reconcile.ReasonPinned && s.Applied != nil
+	isRolledBack := s.IsRollback() && s.Pinned.ID == plan.ReasonPinned && s.Applied != nil
 	hasFailed := s.Outcome.Kind == state.Stalled || s.Outcome.Kind == state.RolledBack
 	return isRolledBack && !hasFailed && op.Revision == ""
 }
@@ -92,7 +95,7 @@ func (l *leader) pinToEarlier(ctx context.Context, op api.Operation, rendered *a
 	if v, err = viewWith(v, item); err != nil {
 		return api.Result{}, err
 	}
-	spec, isStored := reconcile.Rendered(v, to.Release)
+	spec, isStored := v.Rendered(to.Release)
 	if !isStored {
 		return api.Result{}, api.Conflictf("the release of %s is no longer stored; revert to it in Git instead", to.Revision)
 	}
@@ -103,13 +106,13 @@ func (l *leader) pinToEarlier(ctx context.Context, op api.Operation, rendered *a
 	}
 	undone := ""
 	if next.Applied != nil {
-		undone = reconcile.NotUndone(v, op.Stack, next.Applied.Release, to.Release)
+		undone = deployment.NotUndone(v, op.Stack, next.Applied.Release, to.Release)
 	}
 	undone += warnOfNewerData(v, op.Stack, to)
 	undone += describeUndoneChange(v, &next, to, rendered != nil)
 	partial := describePartialTarget(v, &next, to)
 	pin := fmt.Sprintf("%s rolled it back to %s%s%s", op.Actor, to.Revision, describeReason(op), partial)
-	item = append(item, reconcile.RollBackStack(v, &next, to, pin, l.Now().Log)...)
+	item = append(item, operate.RollBackStack(v, &next, to, pin, l.Now().Log)...)
 	next.Pinned = new(next.Pinned.Advise("run `gitopsctl unpin %s` to sync from Git again", op.Stack))
 	message := fmt.Sprintf("rolling back %s to %s%s; it stays pinned until you unpin it%s",
 		op.Stack, to.Revision, describeReason(op), partial+undone)
@@ -136,7 +139,7 @@ func describePartialTarget(v *state.View, s *state.Stack, to state.Applied) stri
 	}
 	for _, o := range s.History[at:] {
 		if isWhole := o.Kind == state.Deployed && o.Working == ""; isWhole && v.Releases.Has(o.Release) {
-			name := reconcile.RevisionName(s, state.Applied{Revision: o.Revision, Release: o.Release})
+			name := deployment.RevisionName(s, state.Applied{Revision: o.Revision, Release: o.Release})
 			return text + fmt.Sprintf("; `gitopsctl rollback %s %.8s` returns the whole stack", s.Name, name)
 		}
 	}
@@ -154,7 +157,7 @@ func describeUndoneChange(v *state.View, s *state.Stack, to state.Applied, hasCu
 	case trigger.Kind == state.TriggerImage:
 		text = "; unchanged tags keep their digests, because the last refresh has not recorded the earlier ones"
 	}
-	earlier, _ := reconcile.Rendered(v, to.Release)
+	earlier, _ := v.Rendered(to.Release)
 	if names := replacedSecrets(&earlier, new(admission.AppliedSpec(v, *s))); len(names) > 0 && !hasCurrentValues {
 		text += "; its tasks get the earlier value of " + state.ListSome(names)
 	}
@@ -169,8 +172,8 @@ func describePin(v *state.View, s *state.Stack) string {
 	for slices.ContainsFunc(older.History, isApplied) {
 		older.History = older.History[1:]
 	}
-	if o, found := reconcile.RollbackTarget(v, older, ""); found && len(older.History) < len(s.History) {
-		name := reconcile.RevisionName(s, state.Applied{Revision: o.Revision, Release: o.Release})
+	if o, found := operate.RollbackTarget(v, older, ""); found && len(older.History) < len(s.History) {
+		name := deployment.RevisionName(s, state.Applied{Revision: o.Revision, Release: o.Release})
 		message += fmt.Sprintf("; to roll back further, run `gitopsctl rollback %s %.8s`", s.Name, name)
 	}
 	return message
@@ -181,13 +184,13 @@ func findRollbackTarget(
 	v *state.View, s *state.Stack, revision string, rendered *admission.EarlierStack,
 ) (state.Applied, state.Item, error) {
 	if rendered != nil {
-		release, item, err := reconcile.StoreRelease(v, rendered.Stack, rendered.Platforms)
+		release, item, err := operate.StoreRelease(v, rendered.Stack, rendered.Platforms)
 		if err != nil {
 			err = api.Conflictf("cannot roll %s back to %s: %v; revert to it in Git instead", s.Name, rendered.Revision, err)
 		}
 		return state.Applied{Revision: rendered.Revision, Release: release}, item, err
 	}
-	o, found := reconcile.RollbackTarget(v, *s, revision)
+	o, found := operate.RollbackTarget(v, *s, revision)
 	if !found && s.Outcome.Trigger.Kind == state.TriggerImage && s.Outcome.Trigger.Digests == "" {
 		return state.Applied{}, nil, api.Conflictf("cannot undo %s, because that refresh has not recorded the earlier digest; "+
 			"write the digest that you want into image:, or name a commit to roll back to", s.Outcome.Change())
@@ -201,7 +204,7 @@ func findRollbackTarget(
 // findRollbackHolds returns the reasons for which a commit of an earlier version would need an approval.
 func (n *Node) findRollbackHolds(v *state.View, earlier *manifest.Stack) []state.Reason {
 	open := filediff.Opener(func(digest string) (io.ReadCloser, error) { return n.cfg.Blobs.Open(digest) })
-	return reconcile.RollbackHolds(v, earlier, open.ChangedFiles)
+	return accept.RollbackHolds(v, earlier, open.ChangedFiles)
 }
 
 // refuseForHolds returns the error of a rollback that has holds, or nil.

@@ -7,7 +7,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/data/workflow"
 	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/operate"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -29,7 +29,7 @@ func (n *Node) checkDataRollback(ctx context.Context, op api.Operation) error {
 	if err := n.reviewer.CheckRollbackImages(ctx, v, &next, to); err != nil {
 		return err
 	}
-	item := reconcile.RollBackStack(v, &next, to, "", n.now().Log)
+	item := operate.RollBackStack(v, &next, to, "", n.now().Log)
 	if _, err := n.passGate(ctx, op, []state.Item{append(item, state.Set(op.Stack, next))}); err != nil || op.Force {
 		return err
 	}
@@ -44,7 +44,7 @@ func (n *Node) checkDataRollback(ctx context.Context, op api.Operation) error {
 // Those about data count only if the other services alone would cause them.
 func (n *Node) findHoldsDespiteRestore(v *state.View, s *state.Stack, to state.Applied, restored []string) []state.Reason {
 	isRestored := func(spec manifest.Service) bool { return slices.Contains(restored, spec.Name) }
-	earlier, _ := reconcile.Rendered(v, to.Release)
+	earlier, _ := v.Rendered(to.Release)
 	others := earlier
 	others.Services = slices.DeleteFunc(slices.Clone(earlier.Services), isRestored)
 	for _, spec := range admission.AppliedSpec(v, *s).Services {

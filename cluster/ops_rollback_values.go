@@ -9,6 +9,8 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/images"
+	"github.com/gitopsd/gitopsd/reconcile/operate"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -23,11 +25,11 @@ func (n *Node) renderRollback(
 	if op.Revision == "" {
 		return nil, nil
 	}
-	target, isKnown := reconcile.RollbackTarget(v, *s, op.Revision)
+	target, isKnown := operate.RollbackTarget(v, *s, op.Revision)
 	if !isKnown {
 		return n.reviewer.RenderEarlier(ctx, s, op.Revision)
 	}
-	previous, _ := reconcile.RollbackTarget(v, *s, "")
+	previous, _ := operate.RollbackTarget(v, *s, "")
 	undoesFailedValue := target.Release == previous.Release && failedValue(s) != ""
 	if op.Force || undoesFailedValue || !haveValuesChanged(v, s, target) {
 		return nil, nil
@@ -37,7 +39,7 @@ func (n *Node) renderRollback(
 		return nil, api.Conflictf("%s ran with other secrets or variables, and cannot get the current ones: %v; "+
 			"revert to it in Git, or add --force to return to its values too", target.Revision, err)
 	}
-	rendered.Stack = new(reconcile.WithDigestsOf(v, rendered.Stack, target.Release))
+	rendered.Stack = new(images.WithDigestsOf(v, rendered.Stack, target.Release))
 	return rendered, nil
 }
 
@@ -51,7 +53,7 @@ func (n *Node) renderWithWorkingValues(
 	if err != nil {
 		return nil, err
 	}
-	_, _, err = reconcile.StoreRelease(v, rendered.Stack, rendered.Platforms)
+	_, _, err = operate.StoreRelease(v, rendered.Stack, rendered.Platforms)
 	return rendered, err
 }
 
@@ -82,7 +84,7 @@ func haveValuesChanged(v *state.View, s *state.Stack, since state.Outcome) bool 
 	isNewValue := func(o state.Outcome) bool {
 		return o.Trigger.IsValue() && o.Kind == state.Deployed && o.Started.After(since.Started)
 	}
-	earlier, _ := reconcile.Rendered(v, since.Release)
+	earlier, _ := v.Rendered(since.Release)
 	hasNewSecrets := reconcile.HasOldValues(v, s, &earlier)
 	return isNewValue(s.Outcome) || slices.ContainsFunc(s.History, isNewValue) || hasNewSecrets
 }

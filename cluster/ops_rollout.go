@@ -9,7 +9,8 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/operate"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -40,7 +41,7 @@ func (l *leader) controlRollout(ctx context.Context, op api.Operation) (api.Resu
 		var item state.Item
 		switch {
 		case op.Kind == api.OpAbort:
-			item = reconcile.Abort(v, op.Stack, name, state.Reason{
+			item = operate.Abort(v, op.Stack, name, state.Reason{
 				ID:      rollout.ReasonAborted,
 				Message: "aborted: " + cmp.Or(op.Reason, "by "+op.Actor),
 			}, now)
@@ -50,7 +51,7 @@ func (l *leader) controlRollout(ctx context.Context, op api.Operation) (api.Resu
 			item = state.Item{state.Put(key, e.Version, next)}
 		case op.Kind == api.OpPromote && rollout.Promote(&next, &target.Value.Service, op.Full, now):
 			item = state.Item{state.Put(key, e.Version, next)}
-			if why := reconcile.RestartDelay(v, v.Stacks.Ref(op.Stack).Value, next); why.ID == reconcile.ReasonPolicy {
+			if why := operate.RestartDelay(v, v.Stacks.Ref(op.Stack).Value, next); why.ID == rollout.ReasonPolicy {
 				denial = ", but it updates no further task while policy denies it: " + why.Message
 			}
 		}
@@ -107,20 +108,20 @@ func (l *leader) retry(ctx context.Context, op api.Operation) (api.Result, error
 		return api.Result{}, api.NotFoundf("stack", op.Stack, control.Keys(v.Stacks))
 	}
 	known := serviceNames(v, &st.Value)
-	if op.Service != "" && !slices.Contains(known, op.Service) && !reconcile.WentBack(st.Value) {
+	if op.Service != "" && !slices.Contains(known, op.Service) && !deployment.WentBack(st.Value) {
 		return api.Result{}, api.NotFoundf("service", op.Service, known)
 	}
-	r, err := reconcile.Retry(v, reconcile.RetryRequest{
+	r, err := operate.Retry(v, operate.RetryRequest{
 		Stack: op.Stack, Service: op.Service, ID: originalID(op), Why: requestedBy(op),
 	}, l.Now().Log)
 	if err != nil && st.Value.Wanted.Verdict.Deny {
-		return api.Result{}, api.Deniedf(reconcile.ReasonPolicy, "%v", err)
+		return api.Result{}, api.Deniedf(rollout.ReasonPolicy, "%v", err)
 	}
 	if err != nil {
 		return api.Result{}, api.Conflictf("%v", err)
 	}
 	for _, name := range r.Companions {
-		other, err := reconcile.Retry(v, reconcile.RetryRequest{Stack: name, ID: originalID(op), Why: requestedBy(op)}, l.Now().Log)
+		other, err := operate.Retry(v, operate.RetryRequest{Stack: name, ID: originalID(op), Why: requestedBy(op)}, l.Now().Log)
 		if err == nil && len(other.Changes) > 0 && len(other.Jobs)+len(other.Restarted) == 0 { // only Git's version starts
 			r.Changes = append(r.Changes, other.Changes...)
 			r.Message += "; " + other.Message

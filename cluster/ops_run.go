@@ -13,6 +13,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/tasks/oneoff"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/operate"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -124,7 +125,7 @@ func (n *Node) endOneOff(ctx context.Context, op api.Operation) (api.Result, err
 		if t, ok := v.Tasks.Get(op.Task); ok && (t.Value.Stack != op.Stack || !converge.IsOneOff(&t.Value)) {
 			return api.Result{}, api.Invalidf("%s is not a one-off task of %s", op.Task, op.Stack)
 		}
-		items, _ := reconcile.EndOneOffs(v, op.Task, l.Now().Log)
+		items, _ := operate.EndOneOffs(v, op.Task, l.Now().Log)
 		return l.commit(ctx, op, "ended "+op.Task, items...)
 	})
 	ctx, cancel := context.WithTimeout(ctx, oneOffRemoval)
@@ -143,7 +144,7 @@ func (n *Node) endOneOff(ctx context.Context, op api.Operation) (api.Result, err
 func runOneOffCleanup(ctx context.Context, leader control.Leader) error {
 	for {
 		v := leader.View()
-		items, exists := reconcile.EndOneOffs(v, "", leader.Now().Log)
+		items, exists := operate.EndOneOffs(v, "", leader.Now().Log)
 		if err := control.ProposeAll(ctx, leader, "leader", items); err != nil && !errors.Is(err, control.ErrConflict) {
 			return err
 		}

@@ -11,6 +11,9 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/deploy/filediff"
 	"github.com/gitopsd/gitopsd/cluster/tasks/oneoff"
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/accept"
+	"github.com/gitopsd/gitopsd/reconcile/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/operate"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -35,7 +38,7 @@ func (n *Node) beginDisabledService(ctx context.Context, s *state.Stack, op api.
 		return api.Result{}, err
 	}
 	return n.operateWithFindings(ctx, op, func(l *leader, ctx context.Context, v *state.View, op api.Operation) (api.Result, error) {
-		release, stored, err := reconcile.StoreRelease(v, &spec, rendered.Platforms)
+		release, stored, err := operate.StoreRelease(v, &spec, rendered.Platforms)
 		if err != nil {
 			return api.Result{}, api.Conflictf("cannot run %s/%s: %v; %s", op.Stack, op.Service, err, scaleZeroAdvice)
 		}
@@ -78,7 +81,7 @@ func (n *Node) renderDisabledService(ctx context.Context, s *state.Stack, op api
 			}
 		}
 	}
-	isFrozen := s.Suspended != nil || s.Pinned != nil && !reconcile.WentBack(*s)
+	isFrozen := s.Suspended != nil || s.Pinned != nil && !deployment.WentBack(*s)
 	hasGate := isFrozen || git.Stack.Gated()
 	if !hasGate || op.Force || git.Revision == s.Applied.Revision {
 		return git, nil
@@ -107,7 +110,7 @@ func (n *Node) checkDisabledService(s *state.Stack, rendered *manifest.Stack, op
 	}
 	spec.Services = append(spec.Services, *service)
 	open := filediff.Opener(func(digest string) (io.ReadCloser, error) { return n.cfg.Blobs.Open(digest) })
-	if holds := reconcile.RollbackHolds(v, &spec, open.ChangedFiles); len(holds) > 0 {
+	if holds := accept.RollbackHolds(v, &spec, open.ChangedFiles); len(holds) > 0 {
 		return api.Conflictf("%s/%s needs approval: %s [%s]; if this is intended, add --force",
 			op.Stack, op.Service, holds[0].Message, holds[0].ID)
 	}

@@ -9,8 +9,9 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/control/vault"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/reconcile/team"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -38,7 +39,7 @@ func (n *Node) setSecret(ctx context.Context, op api.Operation) (api.Result, err
 		message = "secret " + name + " has its previous value again"
 	}
 	event := n.auditEvent(op, manifest.Revision{}, message)
-	write := secrets.Write{
+	write := vault.Write{
 		Name:     name,
 		Value:    op.Secret.Value,
 		Ref:      ref,
@@ -84,7 +85,7 @@ func lastDeployedValue(v *state.View, name string) (value state.Secret, found bo
 	current, _ := v.Secrets.Get(name)
 	var newest time.Time
 	for _, stack := range v.Stacks.All() {
-		for _, o := range reconcile.Deployments(stack.Value) {
+		for _, o := range deployment.All(stack.Value) {
 			release, _ := v.Releases.Get(o.Release)
 			used := release.Value.Stack.Secrets
 			i := slices.IndexFunc(used, func(s manifest.Secret) bool { return s.Name == name && s.Ref != current.Value.Ref })
@@ -114,7 +115,7 @@ func lastDeployedValue(v *state.View, name string) (value state.Secret, found bo
 // release, or "".
 func rotatedRef(v *state.View, s *state.Stack, name string) string {
 	isStable := func(o state.Outcome) bool { return o.WorkingRelease() == s.Stable.Release }
-	if s.Stable == nil || slices.ContainsFunc(reconcile.Deployments(*s), isStable) {
+	if s.Stable == nil || slices.ContainsFunc(deployment.All(*s), isStable) {
 		return ""
 	}
 	release, _ := v.Releases.Get(s.Stable.Release)
@@ -137,7 +138,7 @@ func describeKeptValues(v *state.View, secret string) string {
 		if e.Value.Applied == nil || !slices.ContainsFunc(v.AppliedRelease(&e.Value).Stack.Secrets, isSecret) {
 			continue
 		}
-		status, _ := reconcile.StatusOf(v, name)
+		status, _ := status.OfStack(v, name)
 		for _, p := range status.Problems {
 			if p.Rule == manifest.RuleSecretPending && p.Subject == secret {
 				kept = append(kept, "; "+p.Message)
@@ -171,7 +172,7 @@ func (l *leader) removeSecret(ctx context.Context, op api.Operation) (api.Result
 			}
 		}
 	}
-	if service := secrets.ServiceUsing(v, op.Secret.Name); service != "" {
+	if service := vault.ServiceUsing(v, op.Secret.Name); service != "" {
 		return api.Result{}, api.Conflictf(
 			"service %s uses secret %s or may roll back to it; wait for its rollout to finish", service, op.Secret.Name)
 	}

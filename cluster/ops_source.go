@@ -14,8 +14,9 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
 	"github.com/gitopsd/gitopsd/cluster/deploy/forge"
 	"github.com/gitopsd/gitopsd/cluster/deploy/localsource"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
+	"github.com/gitopsd/gitopsd/reconcile/operate"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -157,7 +158,7 @@ func (l *leader) approveRevision(ctx context.Context, op api.Operation) (api.Res
 	if len(e.Value.Waiting) == 0 {
 		if st, _ := v.Stacks.Get(cmp.Or(op.Stack, op.Source)); st.Value.Waits != nil {
 			return l.approveStack(ctx, op, st)
-		} else if item := reconcile.ApproveImageData(v, &st.Value); len(item) > 0 &&
+		} else if item := operate.ApproveImageData(v, &st.Value); len(item) > 0 &&
 			strings.HasPrefix(st.Value.Applied.Revision.Commit, op.Revision) {
 			op.Stack = st.Value.Name
 			return l.commit(ctx, op, "approved the start of "+op.Stack+" without the data of its old image", item)
@@ -168,8 +169,8 @@ func (l *leader) approveRevision(ctx context.Context, op api.Operation) (api.Res
 		return api.Result{}, api.NotFoundf("source", name, control.Keys(v.Sources))
 	case len(e.Value.Waiting) == 0:
 		return api.Result{}, api.Conflictf("source %s has no revision waiting for approval", name)
-	case e.Value.Waiting[0].ID == reconcile.ReasonUnsigned:
-		return api.Result{}, api.Deniedf(reconcile.ReasonUnsigned,
+	case e.Value.Waiting[0].ID == accept.ReasonUnsigned:
+		return api.Result{}, api.Deniedf(accept.ReasonUnsigned,
 			"a commit with a missing or unknown signature cannot be approved; sign it, "+
 				"or allow its signer with `gitopsctl source set NAME --signers-file FILE`")
 	case op.Revision != "" && !strings.HasPrefix(e.Value.Seen.Commit, op.Revision):
@@ -247,7 +248,7 @@ func (l *leader) approveStack(ctx context.Context, op api.Operation, e state.Ent
 
 // addSource validates a source and adds or replaces it.
 func (n *Node) addSource(ctx context.Context, op api.Operation) (api.Result, error) {
-	src := SourceOf(*op.SourceSpec)
+	src := admission.SourceOf(*op.SourceSpec)
 	op.Source = src.Name
 	if err := n.cfg.Sources.Check(src); err != nil {
 		return api.Result{}, api.Invalidf("%v", err)
@@ -270,7 +271,7 @@ func (n *Node) addSource(ctx context.Context, op api.Operation) (api.Result, err
 }
 
 // describeMergeRisk returns the warnings of a [admission.MergeAdvisor] as a message suffix.
-func (n *Node) describeMergeRisk(ctx context.Context, src Source) string {
+func (n *Node) describeMergeRisk(ctx context.Context, src admission.Source) string {
 	if advisor, ok := n.cfg.Sources.(admission.MergeAdvisor); ok {
 		warnings := []string{advisor.MergeWarning(ctx, src), advisor.ChecksWarning(ctx, src).Message}
 		if warning := strings.Trim(strings.Join(warnings, "; "), "; "); warning != "" {
@@ -281,7 +282,7 @@ func (n *Node) describeMergeRisk(ctx context.Context, src Source) string {
 }
 
 // describeForgeLoss returns a warning, as a message suffix, if new settings of a source turn off checks or previews.
-func (n *Node) describeForgeLoss(next Source) string {
+func (n *Node) describeForgeLoss(next admission.Source) string {
 	e, _ := n.View().Sources.Get(next.Name)
 	old, _ := forge.OpenSource(n.secrets, e.Value) // unreadable settings had no effect
 	before, after := forge.Settings(old), forge.Settings(next)
@@ -299,7 +300,7 @@ func (n *Node) describeForgeLoss(next Source) string {
 }
 
 // putSource adds a source, or replaces all its settings.
-func (l *leader) putSource(ctx context.Context, src Source, op api.Operation) error {
+func (l *leader) putSource(ctx context.Context, src admission.Source, op api.Operation) error {
 	for range control.MaxAttempts {
 		e, ok := l.View().Sources.Get(src.Name)
 		if err := l.checkSourceKind(src.Source, e.Value, ok); err != nil {
@@ -323,15 +324,15 @@ func (l *leader) putSource(ctx context.Context, src Source, op api.Operation) er
 // commitSource stores a source and its credentials atomically, so that credentials are never sent to
 // the wrong URL.
 func (l *leader) commitSource(
-	ctx context.Context, op api.Operation, message string, old state.Entry[state.Source], src Source,
+	ctx context.Context, op api.Operation, message string, old state.Entry[state.Source], src admission.Source,
 ) (api.Result, error) {
 	if err := l.checkSourceFormat(src.Source); err != nil {
 		return api.Result{}, err
 	}
 	next := keepProgress(src.Source, old.Value)
 	var item state.Item
-	if src.Credentials != (Credentials{}) {
-		next.Auth = secrets.SourcePrefix + src.Name
+	if src.Credentials != (admission.Credentials{}) {
+		next.Auth = vault.SourcePrefix + src.Name
 		sealed, err := l.secrets.SealJSON(next.Auth, src.Credentials)
 		if err != nil {
 			return api.Result{}, err

@@ -78,7 +78,7 @@ func (n *Node) findOmitted(ctx context.Context, add api.SourceSpec) (held state.
 		ctx, cancel := context.WithTimeout(ctx, defaultBranchTimeout)
 		defer cancel()
 		effect = ", and follows the default branch"
-		if tip, err := n.cfg.Sources.Newest(ctx, SourceOf(add)); err == nil { // otherwise the next fetch decides
+		if tip, err := n.cfg.Sources.Newest(ctx, admission.SourceOf(add)); err == nil { // otherwise the next fetch decides
 			ref = tip.Ref
 			effect = ", and follows " + ref
 		}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
 	"github.com/gitopsd/gitopsd/fixtures/scenario"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -38,7 +39,7 @@ func TestSourceIsLoadedAgainAfterItsSettingsChangedBack(t *testing.T) {
 	r.push("fleet", revision{id: "c1", stacks: "shop\n  web web:1"})
 	began, goOn := make(chan struct{}), make(chan struct{})
 	var loads atomic.Int32
-	r.loads = func(Source) {
+	r.loads = func(admission.Source) {
 		if r.head("fleet").id == "c2" && loads.Add(1) == 1 {
 			close(began)
 			<-goOn

@@ -7,8 +7,10 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/images"
+	"github.com/gitopsd/gitopsd/reconcile/operate"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -30,7 +32,7 @@ func (l *leader) setTracking(ctx context.Context, op api.Operation) (api.Result,
 	var item state.Item
 	switch op.Kind {
 	case api.OpSuspend:
-		next.Suspended = new(state.Reason{ID: reconcile.ReasonSuspended, Message: "suspended: " + reason}.
+		next.Suspended = new(state.Reason{ID: plan.ReasonSuspended, Message: "suspended: " + reason}.
 			Advise("run `gitopsctl resume %s` to sync from Git again", op.Stack))
 		message = op.Stack + " suspended: new commits are not applied, but failed tasks are still replaced"
 	case api.OpResume:
@@ -43,7 +45,7 @@ func (l *leader) setTracking(ctx context.Context, op api.Operation) (api.Result,
 		if next.Pinned == nil {
 			return api.Result{}, api.Conflictf("%s is not pinned", op.Stack)
 		}
-		item = reconcile.Unpin(v, &next)
+		item = operate.Unpin(v, &next)
 	}
 	if message == "" { // resume or unpin
 		message = op.Stack + " syncs from Git again"
@@ -72,7 +74,7 @@ func (l *leader) setTracking(ctx context.Context, op api.Operation) (api.Result,
 // restartServices replaces the tasks of a service or stack according to the update policy. Jobs are
 // skipped, because they must not run twice. A service that has a new digest is refreshed instead.
 func (l *leader) restartServices(
-	ctx context.Context, op api.Operation, images []reconcile.ImageRef,
+	ctx context.Context, op api.Operation, refs []images.Ref,
 ) (api.Result, error) {
 	v := l.View()
 	st, ok := v.Stacks.Get(op.Stack)
@@ -82,8 +84,8 @@ func (l *leader) restartServices(
 	var known []string
 	var jobs, startsFresh []string
 	var delay, leaving string
-	request := reconcile.RefreshRequest{Stack: op.Stack, Images: images, IsRestart: true, IsFresh: op.Fresh}
-	refresh, err := reconcile.PlanRefresh(v, request, l.Now().Log)
+	request := images.Request{Stack: op.Stack, Images: refs, IsRestart: true, IsFresh: op.Fresh}
+	refresh, err := operate.Refresh(v, request, l.Now().Log)
 	if err != nil {
 		refresh.Message = err.Error()
 	}
@@ -104,7 +106,7 @@ func (l *leader) restartServices(
 			jobs = append(jobs, key)
 			continue
 		}
-		if !reconcile.CanRestart(v, &st.Value, name, &next) {
+		if !operate.CanRestart(v, &st.Value, name, &next) {
 			leaving = key
 			continue
 		}
@@ -118,7 +120,7 @@ func (l *leader) restartServices(
 			startsFresh = append(startsFresh, name)
 		}
 		items = append(items, state.Item{state.Put(key, e.Version, next)})
-		if why := reconcile.RestartDelay(v, st.Value, next); why.ID != "" && delay == "" {
+		if why := operate.RestartDelay(v, st.Value, next); why.ID != "" && delay == "" {
 			delay = describeDelay(op.Stack, name, why)
 		}
 	}
@@ -174,7 +176,7 @@ func describeReason(op api.Operation) string {
 func originalID(op api.Operation) string { return strings.TrimRight(op.ID, "+") }
 
 func requestedBy(op api.Operation) state.Reason {
-	why := state.Reason{ID: ReasonByPerson, Message: "requested by " + op.Actor}
+	why := state.Reason{ID: control.ReasonByOperator, Message: "requested by " + op.Actor}
 	if op.Reason != "" {
 		why.Message += ": " + op.Reason
 	}
@@ -184,7 +186,7 @@ func requestedBy(op api.Operation) state.Reason {
 // runJob starts a run of a job.
 func (l *leader) runJob(ctx context.Context, op api.Operation) (api.Result, error) {
 	v := l.View()
-	item, message, err := reconcile.RunJob(v, op.Stack, op.Service, originalID(op), requestedBy(op), l.Now().Log)
+	item, message, err := operate.RunJob(v, op.Stack, op.Service, originalID(op), requestedBy(op), l.Now().Log)
 	if err != nil {
 		return api.Result{}, api.Conflictf("%v", err)
 	}

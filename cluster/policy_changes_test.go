@@ -11,8 +11,8 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
 	"github.com/gitopsd/gitopsd/fixtures/scenario"
 	"github.com/gitopsd/gitopsd/policy"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -89,7 +89,7 @@ func TestLoosenedPolicyIsAnnouncedAndAnEmptiedOneWaits(t *testing.T) {
 	r.push("fleet", revision{id: "c1", stacks: "shop\n  web web:1 monitor=1ms"})
 	r.push("rules", revision{id: "p1", policy: quota("3")})
 	r.start(sources)
-	r.status("shop", reconcile.Synced, "")
+	r.status("shop", status.Synced, "")
 	activate("p2", quota("2"))
 	if got := loosenings(r.View()); len(got) > 0 {
 		t.Errorf("a stricter policy is announced: %q", got)
@@ -174,7 +174,7 @@ func TestOvercommittedNodeIsOneConcern(t *testing.T) {
 	r := newRig(t)
 	r.push("fleet", revision{id: "c1", stacks: "shop\n  web web:1 monitor=1ms replicas=2"})
 	r.start(setup{sources: []state.Source{{Name: "fleet"}}})
-	r.status("shop", reconcile.Synced, "")
+	r.status("shop", status.Synced, "")
 	r.push("fleet", revision{id: "c2", stacks: "shop\n  web web:1 monitor=1ms replicas=2 reserve=2000GiB"})
 	r.until("the node is reported", func(v *state.View) bool {
 		r.obey(v)

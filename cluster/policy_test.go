@@ -12,10 +12,13 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/api/report"
+	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
 	"github.com/gitopsd/gitopsd/fixtures/scenario"
 	"github.com/gitopsd/gitopsd/policy"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/accept"
+	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -53,14 +56,14 @@ func TestPlanGate(t *testing.T) {
 	r.at(friday)
 	r.push("fleet", revision{id: "c1", stacks: "shop\n  web web:1 monitor=1ms\nblog\n  www www:1 monitor=1ms\nwiki\n  w w:1 monitor=1ms"})
 	r.start(s)
-	r.status("shop", reconcile.Synced, "")
-	r.status("blog", reconcile.Synced, "")
+	r.status("shop", status.Synced, "")
+	r.status("blog", status.Synced, "")
 	r.push("fleet", revision{id: "c2", stacks: "shop\n  web web:2 monitor=1ms\n  new new:1 monitor=1ms\nblog\n  www www:2 monitor=1ms\nwiki\n  w w:1 monitor=1ms"})
-	st := r.status("shop", reconcile.Blocked, "web would be replaced on a Friday. Wait until Monday. [custom/fridays]")
-	if st.Reasons[0].ID != reconcile.ReasonPolicy || st.Health != reconcile.Healthy {
+	st := r.status("shop", status.Blocked, "web would be replaced on a Friday. Wait until Monday. [custom/fridays]")
+	if st.Reasons[0].ID != rollout.ReasonPolicy || st.Health != status.Healthy {
 		t.Errorf("%+v", st)
 	}
-	r.status("blog", reconcile.Synced, "")
+	r.status("blog", status.Synced, "")
 	if e, _ := r.View().Stacks.Get("shop"); e.Value.Wanted.Verdict.Policy != r.reviewer.PolicyHash() || !e.Value.Wanted.Verdict.Deny {
 		t.Errorf("the verdict: %+v", e.Value.Wanted.Verdict)
 	}
@@ -85,15 +88,15 @@ func TestPlanGate(t *testing.T) {
 	}
 	// A prune of the whole stack, and a person who takes the source away.
 	r.push("fleet", revision{id: "c3", stacks: "blog\n  www www:2 monitor=1ms\nwiki\n  w w:1 monitor=1ms"})
-	r.status("shop", reconcile.Blocked, "shop would be removed")
+	r.status("shop", status.Blocked, "shop would be removed")
 	if _, err := r.Operate(t.Context(), api.Operation{Kind: api.OpSourceRemove, ID: "3", Source: "fleet"}); api.KindOf(err) != api.Denied {
 		t.Errorf("a source that holds shop was removed: %v", err)
 	}
 	r.push("fleet", revision{id: "c2", stacks: "shop\n  web web:2 monitor=1ms\n  new new:1 monitor=1ms\nblog\n  www www:2 monitor=1ms\nwiki\n  w w:1 monitor=1ms"})
-	r.status("shop", reconcile.Blocked, "on a Friday")
+	r.status("shop", status.Blocked, "on a Friday")
 	index := r.View().Index
 	r.at(monday)
-	r.status("shop", reconcile.Synced, "")
+	r.status("shop", status.Synced, "")
 	if got := r.tasks("shop"); got != "new:1 web:2" {
 		t.Errorf("on Monday shop runs %s", got)
 	}
@@ -117,10 +120,10 @@ warn contains {"service": step.service, "message": sprintf("%s is replaced at a 
 	r := newRig(t)
 	r.push("fleet", revision{id: "c1", stacks: "shop\n  db db:1 monitor=1ms\n  web web:1 monitor=1ms"})
 	r.start(s)
-	r.status("shop", reconcile.Synced, "")
+	r.status("shop", status.Synced, "")
 	warnings := func(want int) {
 		t.Helper()
-		r.status("shop", reconcile.Synced, "")
+		r.status("shop", status.Synced, "")
 		e, _ := r.View().Stacks.Get("shop")
 		n := 0
 		for _, p := range e.Value.Wanted.Problems {
@@ -180,8 +183,8 @@ func TestNewPolicyWithoutGit(t *testing.T) {
 	r.push("fleet", revision{id: "c1", stacks: stacks, problems: deferrals})
 	s := setup{sources: []state.Source{{Name: "fleet"}}}
 	r.start(s)
-	r.status("shop", reconcile.Synced, "")
-	r.status("blog", reconcile.Synced, "")
+	r.status("shop", status.Synced, "")
+	r.status("blog", status.Synced, "")
 	r.stop()
 
 	src, err := policy.LoadSource(fstest.MapFS{"noweb.rego": rule("noweb", `
@@ -196,8 +199,8 @@ deny contains {"service": service.name, "message": "web:1 is too old."} if {
 	r.push("fleet", revision{err: errors.New("no route to host")})
 	s.policy.Source = src
 	r.start(s)
-	st := r.status("shop", reconcile.Blocked, "web:1 is too old. Wait until Monday. [custom/noweb]")
-	if st.Health != reconcile.Healthy || r.tasks("shop") != "web:1" {
+	st := r.status("shop", status.Blocked, "web:1 is too old. Wait until Monday. [custom/noweb]")
+	if st.Health != status.Healthy || r.tasks("shop") != "web:1" {
 		t.Errorf("what runs does not go on: %s, %s", st.Health, r.tasks("shop"))
 	}
 	for _, p := range deferrals {
@@ -205,12 +208,12 @@ deny contains {"service": service.name, "message": "web:1 is too old."} if {
 			t.Errorf("the blocked stack lost the notice %s", p.Rule)
 		}
 	}
-	r.status("blog", reconcile.Synced, "")
+	r.status("blog", status.Synced, "")
 	r.push("fleet", revision{id: "c1", stacks: stacks})
 	r.until("the source is read again", func(v *state.View) bool { e, _ := v.Sources.Get("fleet"); return e.Value.Trouble == nil })
-	r.status("shop", reconcile.Blocked, "web:1 is too old")
+	r.status("shop", status.Blocked, "web:1 is too old")
 	r.push("fleet", revision{id: "c2", stacks: strings.ReplaceAll(stacks, "web:1", "web:2")})
-	r.status("shop", reconcile.Synced, "")
+	r.status("shop", status.Synced, "")
 }
 
 // The policy source judges before anything is accepted, its newest good revision is in force, and what runs is judged by it at once.
@@ -224,18 +227,18 @@ func TestPolicySource(t *testing.T) {
 	r.start(s)
 	r.until("the source waits for the policy", func(v *state.View) bool {
 		e, _ := v.Sources.Get("fleet")
-		return e.Value.Trouble != nil && e.Value.Trouble.ID == ReasonNoPolicy
+		return e.Value.Trouble != nil && e.Value.Trouble.ID == admission.ReasonNoPolicy
 	})
 	if n := r.View().Stacks.Len(); n != 0 {
 		t.Fatalf("%d stacks were accepted without the policy", n)
 	}
 	r.push("rules", revision{id: "p1", policy: fstest.MapFS{}})
-	r.status("shop", reconcile.Synced, "")
+	r.status("shop", status.Synced, "")
 	first := r.reviewer.PolicyHash()
 
 	r.push("rules", revision{id: "p2", policy: fstest.MapFS{"noweb.rego": noWeb}})
-	st := r.status("shop", reconcile.Blocked, "web:1 is old. Wait until Monday. [custom/noweb]")
-	if st.Health != reconcile.Healthy || r.tasks("shop") != "web:1" {
+	st := r.status("shop", status.Blocked, "web:1 is old. Wait until Monday. [custom/noweb]")
+	if st.Health != status.Healthy || r.tasks("shop") != "web:1" {
 		t.Errorf("what runs was touched: %s %s", st.Health, r.tasks("shop"))
 	}
 	e, _ := r.View().Sources.Get("rules")
@@ -250,14 +253,14 @@ func TestPolicySource(t *testing.T) {
 	r.push("rules", revision{id: "p3", policy: broken})
 	r.until("the broken policy is refused in words", func(v *state.View) bool {
 		e, _ := v.Sources.Get("rules")
-		return e.Value.Trouble != nil && e.Value.Trouble.ID == reconcile.ReasonBadPolicy && strings.Contains(e.Value.Trouble.Message, "noweb.rego:1") &&
+		return e.Value.Trouble != nil && e.Value.Trouble.ID == accept.ReasonBadPolicy && strings.Contains(e.Value.Trouble.Message, "noweb.rego:1") &&
 			e.Value.Accepted.Commit == scenario.Commit("p2")
 	})
 	if _, err := r.Operate(t.Context(), api.Operation{Kind: api.OpSync, ID: "sync", Source: "rules"}); api.KindOf(err) != api.Denied || !strings.Contains(err.Error(), "noweb.rego:1") {
 		t.Errorf("a sync of the broken policy: %v", err)
 	}
 	r.push("fleet", revision{id: "c2", stacks: "shop\n  web web:1 monitor=1ms\nblog\n  web web:1"})
-	r.status("blog", reconcile.Blocked, "custom/noweb")
+	r.status("blog", status.Blocked, "custom/noweb")
 
 	// After a restart, nothing is judged by anything else than the policy that was accepted last. Nor is it where a server takes the lead that knows the built-in rules only,
 	// since it was not told of the policy source before it started.
@@ -271,10 +274,10 @@ func TestPolicySource(t *testing.T) {
 	r.start(s)
 	r.until("the source waits for the policy again", func(v *state.View) bool {
 		e, _ := v.Sources.Get("fleet")
-		return e.Value.Trouble != nil && e.Value.Trouble.ID == ReasonNoPolicy
+		return e.Value.Trouble != nil && e.Value.Trouble.ID == admission.ReasonNoPolicy
 	})
 	r.push("rules", revision{id: "p2", policy: fstest.MapFS{"noweb.rego": noWeb}})
-	r.status("wiki", reconcile.Blocked, "custom/noweb")
+	r.status("wiki", status.Blocked, "custom/noweb")
 
 	for _, bad := range []api.SourceSpec{
 		{Name: "more", URL: "/srv/more", Policy: true}, // a second one
@@ -296,8 +299,8 @@ func TestPolicySource(t *testing.T) {
 	if _, err := r.Operate(t.Context(), api.Operation{Kind: api.OpSourceRemove, ID: "rm", Source: "rules"}); err != nil {
 		t.Fatal(err)
 	}
-	r.status("shop", reconcile.Synced, "")
-	r.status("wiki", reconcile.OutOfSync, "")
+	r.status("shop", status.Synced, "")
+	r.status("wiki", status.OutOfSync, "")
 }
 
 // The plan of a policy fails for faulty rules, and warns of limits that it lifts or that are already exceeded.
@@ -314,7 +317,7 @@ func TestPlanOfPolicyChecksRulesAndLimits(t *testing.T) {
 	r.push("fleet", revision{id: "c1", stacks: "shop\n  web web:1 monitor=1ms\n  api api:1 monitor=1ms"})
 	r.push("rules", revision{id: "p1", policy: fstest.MapFS{"policy.yaml": limits, "never.rego": never}})
 	r.start(setup{sources: []state.Source{{Name: "fleet"}, {Name: "rules", Policy: true}}})
-	r.status("shop", reconcile.Synced, "")
+	r.status("shop", status.Synced, "")
 	for _, c := range []struct {
 		name     string
 		file     *fstest.MapFile
@@ -365,7 +368,7 @@ func TestAnExemptionEnds(t *testing.T) {
 		return e.Value.Wanted.Decision == state.DecisionAccepted && !e.Value.Wanted.Verdict.Until.IsZero()
 	})
 	r.at("2030-01-03T23:59:58Z")
-	r.status("shop", reconcile.Blocked, "Its exemption expired on 2030-01-03.")
+	r.status("shop", status.Blocked, "Its exemption expired on 2030-01-03.")
 }
 
 // A failed rollout returns to what ran before, and status shows the denial. A user cannot go back to it.
@@ -376,9 +379,9 @@ func TestRollbackToWhatPolicyDenies(t *testing.T) {
 	r.push("fleet", revision{id: "c1", stacks: "shop\n  web web:1 monitor=1ms"})
 	r.push("rules", revision{id: "p1", policy: fstest.MapFS{}})
 	r.start(setup{sources: []state.Source{{Name: "fleet"}, {Name: "rules", Policy: true}}})
-	r.status("shop", reconcile.Synced, "")
+	r.status("shop", status.Synced, "")
 	r.push("rules", revision{id: "p2", policy: fstest.MapFS{"old.rego": old}})
-	r.status("shop", reconcile.Blocked, "web:1 is old.")
+	r.status("shop", status.Blocked, "web:1 is old.")
 	r.push("fleet", revision{id: "c2", stacks: "shop\n  web bad:2 monitor=1ms"})
 	r.until("shop is rolled back", func(v *state.View) bool {
 		r.obey(v)
@@ -387,7 +390,7 @@ func TestRollbackToWhatPolicyDenies(t *testing.T) {
 	})
 	showsDenial := func(v *state.View) bool {
 		return slices.ContainsFunc(r.policyFeature().Notices(v), func(n api.Notice) bool {
-			return n.Stack == "shop" && n.ID == reconcile.ReasonPolicy && strings.Contains(n.Message, "custom/old")
+			return n.Stack == "shop" && n.ID == rollout.ReasonPolicy && strings.Contains(n.Message, "custom/old")
 		})
 	}
 	r.until("the denial is shown", showsDenial)
@@ -470,8 +473,8 @@ func TestImagesAreLookedUp(t *testing.T) {
 		})
 	}
 	runs("a", "sha256:u")
-	r.status("b", reconcile.Blocked, "the image is root's.")
-	r.status("c", reconcile.Blocked, "not known: registry of down:1 does not answer.")
+	r.status("b", status.Blocked, "the image is root's.")
+	r.status("c", status.Blocked, "not known: registry of down:1 does not answer.")
 	runs("d", "sha256:u")
 	count()
 
@@ -485,12 +488,12 @@ func TestImagesAreLookedUp(t *testing.T) {
 	count()
 
 	r.push("fleet", revision{id: "c2", stacks: "a\n  a user:1\nb\n  b root:1\nc\n  c down:1\nd\n  d other:1"})
-	r.status("d", reconcile.Blocked, "registry of other:1 does not answer.")
+	r.status("d", status.Blocked, "registry of other:1 does not answer.")
 	far.set("other:1", "sha256:o 1000")
 	far.set("user:1", "")
 	r.at(time.Now().Add(time.Hour).Format(time.RFC3339)) // all verdicts are made again
 	runs("d", "sha256:o")
-	if st, _ := reconcile.StatusOf(r.View(), "a"); st.Sync == reconcile.Blocked {
+	if st, _ := status.OfStack(r.View(), "a"); st.Sync == status.Blocked {
 		t.Errorf("a renewal forgot what was known: %v", st.Reasons)
 	}
 	count()
@@ -503,7 +506,7 @@ func TestPlatformsOfImages(t *testing.T) {
 	far := &registries{runOn: map[string][]string{"arm:1": {"linux/arm64"}, "both:1": {"linux/amd64", "linux/arm64"}}}
 	r.push("fleet", revision{id: "c1", stacks: "a\n  a arm:1 monitor=1ms\nb\n  b both:1 monitor=1ms\nc\n  c down:1 monitor=1ms"})
 	r.start(setup{sources: []state.Source{{Name: "fleet"}}, far: far})
-	r.status("a", reconcile.Synced, "") // nothing else is there
+	r.status("a", status.Synced, "") // nothing else is there
 	if got := far.questions(); got != "" {
 		t.Errorf("all nodes have one platform, and asked was for %s", got)
 	}
@@ -524,7 +527,7 @@ func TestPlatformsOfImages(t *testing.T) {
 		t.Errorf("asked was for %q", got)
 	}
 	r.push("fleet", revision{id: "c2", stacks: "a\n  a arm:1 monitor=1ms\nb\n  b both:1 monitor=1ms\nc\n  c down:1 monitor=1ms\nd\n  d arm:1 replicas=4"})
-	r.status("d", reconcile.Synced, "")
+	r.status("d", status.Synced, "")
 	for id, task := range r.View().Tasks.Below("d/") {
 		if task.Value.Node != "n2" {
 			t.Errorf("%s is on %s, where its image does not run", id, task.Value.Node)
@@ -543,12 +546,12 @@ func TestNewPolicyLooksImagesUp(t *testing.T) {
 	r.push("rules", revision{id: "p1", policy: fstest.MapFS{}})
 	r.push("fleet", revision{id: "c1", stacks: "a\n  a user:1 monitor=1ms\nb\n  b root:1 monitor=1ms\n"})
 	r.start(setup{sources: []state.Source{{Name: "rules", Policy: true}, {Name: "fleet"}}, far: far})
-	r.status("a", reconcile.Synced, "")
-	r.status("b", reconcile.Synced, "")
+	r.status("a", status.Synced, "")
+	r.status("b", status.Synced, "")
 	if got := far.questions(); got != "" {
 		t.Errorf("nobody wants to know, but asked was for %s", got)
 	}
 	r.push("rules", revision{id: "p2", policy: fstest.MapFS{"r.rego": noRoot}})
-	r.status("b", reconcile.Blocked, "the image is root's.")
-	r.status("a", reconcile.Synced, "")
+	r.status("b", status.Blocked, "the image is root's.")
+	r.status("a", status.Synced, "")
 }

@@ -8,9 +8,10 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/member/recovery"
 	"github.com/gitopsd/gitopsd/cluster/store"
 	"github.com/gitopsd/gitopsd/cluster/store/blob"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -29,11 +30,11 @@ func (m *machine) survivor() (*store.Survivor, *blob.Store) {
 	return log, blobs
 }
 
-func (m *machine) survey() (Survey, error) {
+func (m *machine) survey() (recovery.Survey, error) {
 	log, blobs := m.survivor()
 	defer log.Close()
 	defer blobs.Close()
-	return NewSurvey(log, m.id(), blobs)
+	return recovery.NewSurvey(log, m.id(), blobs)
 }
 
 func (m *machine) recover() {
@@ -41,7 +42,7 @@ func (m *machine) recover() {
 	log, blobs := m.survivor()
 	defer log.Close()
 	defer blobs.Close()
-	if err := Recover(log, m.id(), filepath.Join(m.dir, "aside"), m.w.wall()); err != nil {
+	if err := recovery.Recover(log, m.id(), filepath.Join(m.dir, "aside"), m.w.wall()); err != nil {
 		m.w.t.Fatal(err)
 	}
 }
@@ -89,13 +90,13 @@ func kept(spec state.Spec) state.Item {
 	const hash = "5bec000000000000000000000000000000000000000000000000000000000000"
 	return state.Item{
 		state.Set(hash, spec), state.Set("release-1", state.Release{Stack: manifest.Stack{Name: "shop"}, Services: map[string]string{"web": hash}}),
-		state.Set("shop", state.Stack{Name: "shop", Source: "none", Suspended: &state.Reason{ID: reconcile.ReasonSuspended}, History: []state.Outcome{{Release: "release-1"}}}),
+		state.Set("shop", state.Stack{Name: "shop", Source: "none", Suspended: &state.Reason{ID: plan.ReasonSuspended}, History: []state.Outcome{{Release: "release-1"}}}),
 	}
 }
 
 // goes is a volume that a node is to remove as soon as it is back.
 func goes() state.Item {
-	why := state.Reason{ID: reconcile.ReasonPruned}
+	why := state.Reason{ID: plan.ReasonPruned}
 	return state.Item{state.Set("n-away/volume/old", state.Volume{Name: "old", Kind: manifest.MountVolume, Stack: "gone", Node: "n-away", Own: true, Orphan: true, Removing: &why, Stuck: &why})}
 }
 
@@ -204,7 +205,7 @@ func TestNothingToRecover(t *testing.T) {
 		log, blobs := a.survivor()
 		defer log.Close()
 		defer blobs.Close()
-		if _, err := NewSurvey(log, "n-stranger", blobs); err == nil || !strings.Contains(err.Error(), "never received the Raft log") {
+		if _, err := recovery.NewSurvey(log, "n-stranger", blobs); err == nil || !strings.Contains(err.Error(), "never received the Raft log") {
 			t.Errorf("a node that the log does not know: %v", err)
 		}
 	})

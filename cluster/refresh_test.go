@@ -6,8 +6,9 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/policy"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/images"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 )
 
 func TestRefreshFollowsMovedTagIfPolicyAllows(t *testing.T) {
@@ -20,7 +21,7 @@ func TestRefreshFollowsMovedTagIfPolicyAllows(t *testing.T) {
 	r := newRig(t)
 	r.push("fleet", revision{id: "c1", stacks: "shop\n  web web:1 monitor=1ms"})
 	r.start(setup{policy: policy.Options{Source: src}, sources: []state.Source{{Name: "fleet"}}, far: registry})
-	r.status("shop", reconcile.Synced, "")
+	r.status("shop", status.Synced, "")
 	for _, step := range []struct {
 		image, digest string
 		failure       api.Kind
@@ -37,7 +38,7 @@ func TestRefreshFollowsMovedTagIfPolicyAllows(t *testing.T) {
 			t.Errorf("%+v: %v", step, err)
 		}
 		released := r.View().Stacks.Ref("shop").Value.Outcome.Trigger.Digests
-		if got := reconcile.ImageRefs(r.View(), "shop", "")[0].Digest; got != step.digest || released != step.released {
+		if got := images.Refs(r.View(), "shop", "")[0].Digest; got != step.digest || released != step.released {
 			t.Errorf("%+v: the digest is %s, and the deployment names %q", step, got, released)
 		}
 	}

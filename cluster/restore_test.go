@@ -14,8 +14,8 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/member/recovery"
 	"github.com/gitopsd/gitopsd/fixtures/scenario"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 )
 
 // outage is a cluster that was backed up at version 1, deployed version 2 and then lost its server.
@@ -42,7 +42,7 @@ func (m *machine) settle() {
 				m.put(state.Set(id, r))
 			}
 		}
-		return !slices.ContainsFunc(reconcile.Statuses(v), func(s reconcile.StackStatus) bool { return !s.Ready })
+		return !slices.ContainsFunc(status.All(v), func(s status.StackStatus) bool { return !s.Ready })
 	})
 }
 

@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
+	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/cluster/store"
 	"github.com/gitopsd/gitopsd/cluster/store/blob"
 	"github.com/gitopsd/gitopsd/cluster/store/seal"
@@ -22,8 +24,9 @@ import (
 	"github.com/gitopsd/gitopsd/fixtures/scenario"
 	"github.com/gitopsd/gitopsd/fixtures/wait"
 	"github.com/gitopsd/gitopsd/policy"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/cron"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -34,7 +37,7 @@ type hub struct {
 	heads map[string]revision
 	past  map[string][]revision // all that was pushed, oldest first
 	kicks chan struct{}
-	loads func(src Source) // called before anything is loaded
+	loads func(src admission.Source) // called before anything is loaded
 	// relates is called before the repository is asked how commits stand to each other.
 	relates func(ctx context.Context) error
 }
@@ -82,7 +85,7 @@ func (h *hub) head(source string) revision {
 	return h.heads[source]
 }
 
-func (h *hub) Run(ctx context.Context, tip func(context.Context, Tip) error) error {
+func (h *hub) Run(ctx context.Context, tip func(context.Context, admission.Tip) error) error {
 	for {
 		h.mu.Lock()
 		var names []string
@@ -91,8 +94,8 @@ func (h *hub) Run(ctx context.Context, tip func(context.Context, Tip) error) err
 		}
 		h.mu.Unlock()
 		for _, name := range names {
-			rev, err := h.Newest(ctx, Source{Source: state.Source{Name: name}})
-			_ = tip(ctx, Tip{Source: name, Revision: rev, Err: err})
+			rev, err := h.Newest(ctx, admission.Source{Source: state.Source{Name: name}})
+			_ = tip(ctx, admission.Tip{Source: name, Revision: rev, Err: err})
 		}
 		select {
 		case <-ctx.Done():
@@ -102,7 +105,7 @@ func (h *hub) Run(ctx context.Context, tip func(context.Context, Tip) error) err
 	}
 }
 
-func (h *hub) Follow([]Source) error {
+func (h *hub) Follow([]admission.Source) error {
 	h.Trigger("")
 	return nil
 }
@@ -114,7 +117,7 @@ func (h *hub) Trigger(string) {
 	}
 }
 
-func (h *hub) Load(_ context.Context, src Source, rev manifest.Revision) (*Loaded, error) {
+func (h *hub) Load(_ context.Context, src admission.Source, rev manifest.Revision) (*admission.Loaded, error) {
 	r := h.head(src.Name)
 	if h.loads != nil {
 		h.loads(src)
@@ -138,7 +141,7 @@ func (h *hub) Load(_ context.Context, src Source, rev manifest.Revision) (*Loade
 		return nil, err
 	}
 	in.Bundle.Problems = append(in.Bundle.Problems, r.problems...)
-	out := &Loaded{Bundle: in.Bundle, Read: func(ref manifest.BlobRef) ([]byte, error) { return ref.Data, nil }}
+	out := &admission.Loaded{Bundle: in.Bundle, Read: func(ref manifest.BlobRef) ([]byte, error) { return ref.Data, nil }}
 	if r.settings != "" {
 		in.Bundle.SourceSettings = []byte(r.settings)
 	}
@@ -146,7 +149,7 @@ func (h *hub) Load(_ context.Context, src Source, rev manifest.Revision) (*Loade
 		in.Bundle.Blobs = map[string]manifest.BlobRef{blob.Digest([]byte(r.file)): {Data: []byte(r.file), Size: int64(len(r.file))}}
 	}
 	if r.unsigned && src.Verify != "" {
-		out.Unsigned = &state.Reason{ID: reconcile.ReasonUnsigned, Message: "it is not signed, and this source requires a signature (" + src.Verify + ")"}
+		out.Unsigned = &state.Reason{ID: accept.ReasonUnsigned, Message: "it is not signed, and this source requires a signature (" + src.Verify + ")"}
 	}
 	if src.Policy {
 		out.Policy, err = policy.LoadSource(r.policy)
@@ -155,12 +158,12 @@ func (h *hub) Load(_ context.Context, src Source, rev manifest.Revision) (*Loade
 	return out, err
 }
 
-func (h *hub) Newest(_ context.Context, src Source) (manifest.Revision, error) {
+func (h *hub) Newest(_ context.Context, src admission.Source) (manifest.Revision, error) {
 	r := h.head(src.Name)
 	return manifest.Revision{Ref: "main", Commit: scenario.Commit(r.id)}, r.err
 }
 
-func (h *hub) Relation(ctx context.Context, src Source, earlier, commit string) (reconcile.Relation, error) {
+func (h *hub) Relation(ctx context.Context, src admission.Source, earlier, commit string) (accept.Relation, error) {
 	if h.relates != nil {
 		if err := h.relates(ctx); err != nil {
 			return "", err
@@ -170,14 +173,14 @@ func (h *hub) Relation(ctx context.Context, src Source, earlier, commit string) 
 	defer h.mu.Unlock()
 	if from, to := h.pushed(src.Name, earlier), h.pushed(src.Name, commit); to >= 0 && to < from {
 		if slices.ContainsFunc(h.past[src.Name][to+1:from+1], func(r revision) bool { return r.forced }) {
-			return reconcile.RelationDiverged, nil
+			return accept.RelationDiverged, nil
 		}
-		return reconcile.RelationRewind, nil
+		return accept.RelationRewind, nil
 	}
-	return reconcile.RelationForward, nil
+	return accept.RelationForward, nil
 }
 
-func (h *hub) Check(src Source) error {
+func (h *hub) Check(src admission.Source) error {
 	if !strings.HasPrefix(src.URL, "/srv/") {
 		return fmt.Errorf("source %s: this is neither a URL nor an absolute path", src.Name)
 	}
@@ -186,13 +189,13 @@ func (h *hub) Check(src Source) error {
 
 func (h *hub) Tidy() error { return nil }
 
-func (h *hub) Test(context.Context, Source) (api.SourceReport, error) {
+func (h *hub) Test(context.Context, admission.Source) (api.SourceReport, error) {
 	return api.SourceReport{}, nil
 }
 
 // shelf is a node's images, by their users, and the registries that have others.
 type shelf struct {
-	worker.Images
+	runtime.Images
 	users map[string]string
 	far   *registries
 }
@@ -222,9 +225,9 @@ func (r *registries) questions() string {
 	return out
 }
 
-func (s shelf) Describe(_ context.Context, ref, _ string) (worker.Image, error) {
+func (s shelf) Describe(_ context.Context, ref, _ string) (runtime.Image, error) {
 	if s.far == nil {
-		return worker.Image{}, errors.New("registry " + ref + " does not answer")
+		return runtime.Image{}, errors.New("registry " + ref + " does not answer")
 	}
 	s.far.mu.Lock()
 	defer s.far.mu.Unlock()
@@ -232,9 +235,9 @@ func (s shelf) Describe(_ context.Context, ref, _ string) (worker.Image, error) 
 	s.far.asked = append(s.far.asked, tag)
 	digest, user, _ := strings.Cut(cmp.Or(s.far.images[ref], s.far.images[tag]), " ")
 	if digest == "" {
-		return worker.Image{}, errors.New("registry of " + ref + " does not answer")
+		return runtime.Image{}, errors.New("registry of " + ref + " does not answer")
 	}
-	return worker.Image{Digest: digest, Config: worker.ImageConfig{User: user}}, nil
+	return runtime.Image{Digest: digest, Config: runtime.ImageConfig{User: user}}, nil
 }
 
 func (s shelf) Platforms(_ context.Context, ref string) ([]string, error) {
@@ -250,12 +253,12 @@ func (s shelf) Platforms(_ context.Context, ref string) ([]string, error) {
 	return nil, errors.New("registry of " + ref + " does not answer")
 }
 
-func (s shelf) Local(_ context.Context, ref, _ string) (worker.Image, error) {
+func (s shelf) Local(_ context.Context, ref, _ string) (runtime.Image, error) {
 	user, ok := s.users[ref]
 	if !ok {
-		return worker.Image{}, worker.ErrNotFound
+		return runtime.Image{}, runtime.ErrNotFound
 	}
-	return worker.Image{Config: worker.ImageConfig{User: user}}, nil
+	return runtime.Image{Config: runtime.ImageConfig{User: user}}, nil
 }
 
 // rig is a node that leads, without a worker: the test says what tasks do.
@@ -313,7 +316,7 @@ func (r *rig) start(s setup) {
 	}
 	for _, src := range s.sources {
 		src.Yes, src.URL = true, "/srv/"+src.Name
-		cfg.Initial = append(cfg.Initial, Source{Source: src})
+		cfg.Initial = append(cfg.Initial, admission.Source{Source: src})
 	}
 	r.Node = New(cfg, worker.Config{Node: "n1", Images: shelf{users: s.images, far: s.far}})
 	if r.install != nil {
@@ -392,7 +395,7 @@ func (r *rig) until(what string, ok func(v *state.View) bool) {
 			return nil
 		}
 		var out strings.Builder
-		for _, st := range reconcile.Statuses(v) {
+		for _, st := range status.All(v) {
 			fmt.Fprintf(&out, "\n%s %s %s %s %v", st.Name, st.Revision, st.Sync, st.Health, st.Reasons)
 		}
 		return fmt.Errorf("still waiting for: %s%s", what, out.String())
@@ -420,12 +423,12 @@ func (r *rig) obey(v *state.View) {
 }
 
 // status waits until a stack has a sync status and a reason with the text given, while its tasks do as they are told.
-func (r *rig) status(stack string, want reconcile.Sync, text string) reconcile.StackStatus {
+func (r *rig) status(stack string, want status.Sync, text string) status.StackStatus {
 	r.t.Helper()
-	var st reconcile.StackStatus
+	var st status.StackStatus
 	r.until(fmt.Sprintf("%s is %s %s", stack, want, text), func(v *state.View) bool {
 		r.obey(v)
-		st, _ = reconcile.StatusOf(v, stack)
+		st, _ = status.OfStack(v, stack)
 		return st.Sync == want && (text == "" || strings.Contains(fmt.Sprint(st.Reasons), text))
 	})
 	return st

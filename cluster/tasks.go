@@ -11,7 +11,9 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/control/peer"
+	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -111,7 +113,7 @@ func (n *Node) Exec(ctx context.Context, req api.ExecRequest, streams api.ExecSt
 		return 0, n.worker.SignalSession(req.LogID(), req.Signal)
 	}
 	code, err := n.execLocally(ctx, req, streams)
-	if errors.Is(err, worker.ErrNotStarted) || errors.Is(err, worker.ErrPermanent) {
+	if errors.Is(err, worker.ErrNotStarted) || errors.Is(err, runtime.ErrPermanent) {
 		return code, api.Invalidf("%v", err)
 	}
 	return code, err
@@ -124,8 +126,8 @@ func (n *Node) execLocally(ctx context.Context, req api.ExecRequest, streams api
 	}
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
-	session := worker.Session{
-		ExecRequest: worker.ExecRequest{
+	session := taskrun.Session{
+		ExecRequest: runtime.ExecRequest{
 			Command: req.Command, Env: req.Env, User: req.User, WorkingDir: req.WorkingDir, TTY: req.TTY, ByOperator: true,
 			Stdin: streams.Stdin, Stdout: streams.Stdout, Stderr: streams.Stderr, Resize: terminalSizes(ctx, req, streams),
 		},
@@ -139,9 +141,9 @@ func (n *Node) execLocally(ctx context.Context, req api.ExecRequest, streams api
 	switch {
 	case err != nil:
 		return 0, err
-	case c.Phase != worker.Running && req.Container != "":
+	case c.Phase != runtime.Running && req.Container != "":
 		return 0, api.Conflictf("container %s of task %s is not running now", req.Container, req.Task)
-	case c.Phase != worker.Running:
+	case c.Phase != runtime.Running:
 		return 0, api.Conflictf("task %s is not running (%s)", req.Task, c.Phase)
 	case session.Outlives:
 		session.Container = c.ID
@@ -178,13 +180,13 @@ func terminalSizes(ctx context.Context, req api.ExecRequest, streams api.ExecStr
 	return out
 }
 
-func (n *Node) findContainer(ctx context.Context, task, name string) (worker.Container, error) {
+func (n *Node) findContainer(ctx context.Context, task, name string) (runtime.Container, error) {
 	v := n.View()
 	if _, ok := v.Tasks.Get(task); !ok {
-		return worker.Container{}, api.NotFoundf("task", task, control.Keys(v.Tasks))
+		return runtime.Container{}, api.NotFoundf("task", task, control.Keys(v.Tasks))
 	}
 	c, err := n.worker.Container(ctx, task, name)
-	if errors.Is(err, worker.ErrNotFound) {
+	if errors.Is(err, runtime.ErrNotFound) {
 		return c, api.Conflictf("%v", err)
 	}
 	return c, err
@@ -206,10 +208,10 @@ func (n *Node) inspectLocally(ctx context.Context, task string) (json.RawMessage
 	r, _ := v.Reports.Get(task)
 	spec, _ := v.Specs.Get(t.Value.Spec)
 	return json.Marshal(struct {
-		Task      state.Task       `json:"task"`
-		Report    state.Report     `json:"report"`
-		Spec      manifest.Service `json:"spec"`
-		Container worker.Container `json:"container"`
-		Logs      string           `json:"logs"`
+		Task      state.Task        `json:"task"`
+		Report    state.Report      `json:"report"`
+		Spec      manifest.Service  `json:"spec"`
+		Container runtime.Container `json:"container"`
+		Logs      string            `json:"logs"`
 	}{t.Value, r.Value, spec.Value.Service, c, filepath.Dir(n.worker.LogDir(task, "x"))})
 }

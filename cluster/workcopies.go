@@ -6,7 +6,8 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/data/disklook"
 	"github.com/gitopsd/gitopsd/cluster/data/writtenfiles"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/accept"
+	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -42,8 +43,8 @@ func (n *Node) refreshWrites(ctx context.Context, matches func(*state.Task) bool
 }
 
 func (n *Node) lookAtDisks(
-	ctx context.Context, b *manifest.Bundle, reviews map[string]reconcile.Review,
-) map[reconcile.MountChange]reconcile.MountFinding {
+	ctx context.Context, b *manifest.Bundle, reviews map[string]accept.Review,
+) map[data.MountChange]data.MountFinding {
 	return disklook.Ask(ctx, n.Host(), b, reviews)
 }
 

@@ -33,7 +33,7 @@ type workerLog struct{ *Node }
 var (
 	_ worker.Replica       = workerLog{}
 	_ reach.Gossip         = workerLog{}
-	_ taskrun.StackContent = (*replication.Files)(nil)
+	_ taskrun.StackContent = (*transfer.Files)(nil)
 )
 
 // Settled reports whether the replica has caught up. A standalone node has as soon as it is the

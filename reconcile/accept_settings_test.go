@@ -3,7 +3,7 @@ package reconcile_test
 import (
 	"testing"
 
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -14,8 +14,8 @@ func TestSettingsAreStoredOnce(t *testing.T) {
 		w := vipWorld(t, state.Format)
 		intake := w.routedIntake("fleet", routedStacks("shop"))
 		intake.Bundle.SourceSettings = manifest.Canonical(map[string]string{"semver": text})
-		w.propose(reconcile.Accept(w.view(), intake))
-		if again := reconcile.Accept(w.view(), intake); !again.Empty() {
+		w.propose(accept.Revision(w.view(), intake))
+		if again := accept.Revision(w.view(), intake); !again.Empty() {
 			t.Errorf("the settings with %q are written again", text)
 		}
 	}

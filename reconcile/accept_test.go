@@ -9,6 +9,8 @@ import (
 
 	"github.com/gitopsd/gitopsd/fixtures/scenario"
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/accept"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -24,7 +26,7 @@ func judged(t *testing.T, text string) *world {
 	return w
 }
 
-func intake(t *testing.T, source, commit, text string) reconcile.Intake {
+func intake(t *testing.T, source, commit, text string) accept.Intake {
 	t.Helper()
 	in, err := scenario.Intake(source, commit, text)
 	if err != nil {
@@ -38,7 +40,7 @@ func TestOwnedIsToldWithItsSource(t *testing.T) {
 	w := judged(t, "shop\n  web web:1")
 	w.accept(intake(t, "two", "d1", "shop\n  web web:9\nblog\n  www www:1"))
 	two, _ := w.view().Sources.Get("two")
-	if ps := two.Value.Problems; len(ps) != 1 || ps[0].Rule != reconcile.ReasonOwned || ps[0].Stack != "shop" || ps[0].Severity != manifest.Error {
+	if ps := two.Value.Problems; len(ps) != 1 || ps[0].Rule != accept.ReasonOwned || ps[0].Stack != "shop" || ps[0].Severity != manifest.Error {
 		t.Errorf("the source's problems are %v", ps)
 	}
 	w.accept(intake(t, "two", "d2", "blog\n  www www:1"))
@@ -57,10 +59,10 @@ func TestPlanOfFilesWaitsForAPerson(t *testing.T) {
 		t.Fatal(err)
 	}
 	first := p.Steps[0]
-	if first.Action != reconcile.ActWait || first.Reason.ID != reconcile.ReasonBudget || !strings.HasSuffix(first.Reason.Message, "`gitopsctl approve one`") {
+	if first.Action != plan.ActWait || first.Reason.ID != accept.ReasonBudget || !strings.HasSuffix(first.Reason.Message, "`gitopsctl approve one`") {
 		t.Errorf("the plan begins with %s: %s", first.Action, first.Reason)
 	}
-	if !slices.ContainsFunc(p.Steps, func(s reconcile.Step) bool { return s.Action == reconcile.ActRemove && s.Stack == "shop" }) {
+	if !slices.ContainsFunc(p.Steps, func(s plan.Step) bool { return s.Action == plan.ActRemove && s.Stack == "shop" }) {
 		t.Errorf("what it would change is not shown: %v", p.Steps)
 	}
 }
@@ -87,13 +89,13 @@ func TestEveryRevisionFitsTheLog(t *testing.T) {
 	}
 	w := &world{t: t, state: state.New(), now: time.Unix(1, 0)}
 	w.put(state.Put("fleet", 0, state.Source{Name: "fleet", Yes: true}))
-	w.propose(reconcile.Accept(w.view(), in))
+	w.propose(accept.Revision(w.view(), in))
 	for name, want := range map[string]int{"large": 500, "small": 1} {
 		e, _ := w.view().Stacks.Get(name)
 		if e.Value.Applied == nil {
 			t.Fatalf("%s is not followed: %+v", name, e.Value.Wanted)
 		}
-		if st, ok := reconcile.Rendered(w.view(), e.Value.Applied.Release); !ok || len(st.Services) != want {
+		if st, ok := w.view().Rendered(e.Value.Applied.Release); !ok || len(st.Services) != want {
 			t.Errorf("%s: %d services are kept, want %d", name, len(st.Services), want)
 		}
 	}
@@ -109,9 +111,9 @@ func TestDenialHasItsReason(t *testing.T) {
 	for i := range findings {
 		findings[i] = manifest.Problem{Severity: manifest.Notice, Rule: "baseline/notice", Stack: "shop", Message: "a notice"}
 	}
-	in.Reviews = map[string]reconcile.Review{"shop": {Deny: true, Findings: append(findings, manifest.Problem{Severity: manifest.Error, Rule: "baseline/privileged", Stack: "shop", Message: "is privileged"})}}
+	in.Reviews = map[string]accept.Review{"shop": {Deny: true, Findings: append(findings, manifest.Problem{Severity: manifest.Error, Rule: "baseline/privileged", Stack: "shop", Message: "is privileged"})}}
 	w := judged(t, "shop\n  web web:1")
-	w.propose(reconcile.Accept(w.view(), in))
+	w.propose(accept.Revision(w.view(), in))
 	e, _ := w.view().Stacks.Get("shop")
 	if why := e.Value.Wanted.Reasons; len(why) != 1 || !strings.Contains(why[0].Message, "is privileged") {
 		t.Errorf("it is %s for %v", e.Value.Wanted.Decision, why)
@@ -124,9 +126,9 @@ func TestUnchangedStacksDoNotAffectThePlan(t *testing.T) {
 	w := judged(t, same+"shop\n  web web:1\n  db db:1")
 	for _, change := range []string{"", "shop\n  web web:2", "settings change-budget=30\nshop\n  web web:2\n  db db:1"} {
 		in := intake(t, "one", "c2", same+change)
-		want := reconcile.Accept(w.view(), in)
+		want := accept.Revision(w.view(), in)
 		in.Unchanged = map[string]bool{"blog": true, "wiki": true}
-		if got := reconcile.Accept(w.view(), in); !samePlan(got, want) {
+		if got := accept.Revision(w.view(), in); !samePlan(got, want) {
 			t.Errorf("%q: got %v, want %v", change, got.Steps, want.Steps)
 		}
 	}

@@ -11,8 +11,10 @@ import (
 
 	"github.com/cockroachdb/datadriven"
 
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/accept"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -70,7 +72,7 @@ func (w *world) runAnswersCommand(d *datadriven.TestData, arg func(int) string) 
 		n, _ := strconv.Atoi(arg(1))
 		w.kills = map[string]int{arg(0): n}
 	case "down":
-		for _, st := range reconcile.Statuses(w.view()) {
+		for _, st := range status.All(w.view()) {
 			if st.Down.ID != "" {
 				w.say("%s: %s", st.Name, st.Down)
 			}
@@ -116,7 +118,7 @@ func (w *world) describeSockets(r *state.Report, t state.Task) {
 
 // onlyTracksDowntime reports whether a plan writes nothing that an older log format has. Such a plan is not printed,
 // so that a scenario has the same output in both formats.
-func (w *world) onlyTracksDowntime(p reconcile.Plan) bool {
+func (w *world) onlyTracksDowntime(p plan.Plan) bool {
 	return len(p.Steps) == 0 && !slices.ContainsFunc(slices.Concat(p.Items...), func(c state.Change) bool {
 		var next state.Service
 		stored := w.view().Services.Ref(c.Key)
@@ -127,7 +129,7 @@ func (w *world) onlyTracksDowntime(p reconcile.Plan) bool {
 	})
 }
 
-func addRoutes(in *reconcile.Intake, args []datadriven.CmdArg) {
+func addRoutes(in *accept.Intake, args []datadriven.CmdArg) {
 	for _, a := range args {
 		for i := 0; i < len(in.Bundle.Stacks) && len(a.Vals) > 0; i++ {
 			switch svc := in.Bundle.Stacks[i].Service(a.Vals[0]); {

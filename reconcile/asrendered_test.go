@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/fixtures/scenario"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -63,8 +63,8 @@ func (w *world) deploysAsRendered(commit, words string, former []manifest.Former
 		w.t.Fatal(err)
 	}
 	in.Bundle.FormerMounts = map[string][]manifest.FormerMount{"shop": former}
-	w.propose(reconcile.Accept(w.view(), in))
-	if again := reconcile.Accept(w.view(), in); !again.Empty() {
+	w.propose(accept.Revision(w.view(), in))
+	if again := accept.Revision(w.view(), in); !again.Empty() {
 		w.t.Errorf("accepting %s again changes %d objects", commit, len(again.Items))
 	}
 	stack, _ := w.view().Stacks.Get("shop")

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/gitopsd/gitopsd/fixtures/scenario"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -32,7 +32,7 @@ func TestBackupVerifyNeedsUpgradedNodes(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		items := string(manifest.Canonical(reconcile.Accept(s.View(), in).Items))
+		items := string(manifest.Canonical(accept.Revision(s.View(), in).Items))
 		if strings.Contains(items, "db uses x-gitops: backup: verify") != refused {
 			t.Errorf("format %d: want refused = %t, got %s", format, refused, items)
 		}

@@ -10,15 +10,17 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/accept"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // converged is a cluster of one node at rest: stacks of five services each, one task a service, all ready. Further revisions change the services.
-func converged(tb testing.TB, stacks int, revisions ...func(*manifest.Service)) (*state.View, reconcile.Now) {
+func converged(tb testing.TB, stacks int, revisions ...func(*manifest.Service)) (*state.View, plan.Now) {
 	tb.Helper()
 	s := newCurrentState()
-	now := reconcile.Now{Log: time.Unix(1_700_000_000, 0).UTC(), Wall: time.Unix(1_700_000_000, 0).UTC()}
+	now := plan.Now{Log: time.Unix(1_700_000_000, 0).UTC(), Wall: time.Unix(1_700_000_000, 0).UTC()}
 	apply := func(items ...state.Item) {
 		tb.Helper()
 		now.Log = now.Log.Add(time.Second)
@@ -29,7 +31,7 @@ func converged(tb testing.TB, stacks int, revisions ...func(*manifest.Service)) 
 	apply(state.Item{state.Put("n1", 0, state.Node{Name: "n1", Block: "10.0.0.0/9", Platform: "linux/amd64", CPU: 64e9, Memory: 1 << 40})},
 		state.Item{state.Put("src", 0, state.Source{Name: "src", Yes: true})})
 	for n, change := range append([]func(*manifest.Service){func(*manifest.Service) {}}, revisions...) {
-		plan := reconcile.Accept(s.View(), reconcile.Intake{Source: "src", Bundle: bundle(stacks, fmt.Sprint("c", n), change)})
+		plan := accept.Revision(s.View(), accept.Intake{Source: "src", Bundle: bundle(stacks, fmt.Sprint("c", n), change)})
 		apply(plan.Items...)
 		for range 20 {
 			now.Log = now.Log.Add(10 * time.Second)
@@ -94,7 +96,7 @@ func BenchmarkDecideRollouts(b *testing.B) {
 	}
 	old, began := converged(b, 200)
 	begin := state.Fork(old)
-	if _, err := begin.Try(began.Log, reconcile.Accept(old, reconcile.Intake{Source: "src", Bundle: bundle(200, "c1", canary)}).Items); err != nil {
+	if _, err := begin.Try(began.Log, accept.Revision(old, accept.Intake{Source: "src", Bundle: bundle(200, "c1", canary)}).Items); err != nil {
 		b.Fatal(err)
 	}
 	waits, now := converged(b, 200, canary)
@@ -103,7 +105,7 @@ func BenchmarkDecideRollouts(b *testing.B) {
 	for _, c := range []struct {
 		name         string
 		view         *state.View
-		now          reconcile.Now
+		now          plan.Now
 		stage, tasks int // of each service, and new ones of each, when the plan is in
 		items        int
 	}{
@@ -168,7 +170,7 @@ func newFleet(nodes, stacks, replicas int) *world {
 		b.Stacks = append(b.Stacks, st)
 		b.Found = append(b.Found, manifest.FoundStack{Name: st.Name, Dir: st.Name})
 	}
-	plan := reconcile.Accept(w.view(), reconcile.Intake{Source: "src", Bundle: b})
+	plan := accept.Revision(w.view(), accept.Intake{Source: "src", Bundle: b})
 	try(plan.Items...)
 	for range 20 {
 		w.now = w.now.Add(10 * time.Second)

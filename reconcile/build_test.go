@@ -4,7 +4,12 @@ import (
 	"testing"
 
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/accept"
+	"github.com/gitopsd/gitopsd/reconcile/builds"
+	"github.com/gitopsd/gitopsd/reconcile/operate"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -18,10 +23,10 @@ func TestCommitDuringBuildNeedsItsOwnApproval(t *testing.T) {
 	}
 	push("c2")
 	e, _ := w.view().Stacks.Get("shop")
-	e.Value.Approved, e.Value.Waits = e.Value.Wanted.Approval(), &state.Reason{ID: reconcile.ReasonBuilding}
+	e.Value.Approved, e.Value.Waits = e.Value.Wanted.Approval(), &state.Reason{ID: builds.ReasonBuilding}
 	w.put(state.Set("shop", e.Value))
 	push("c3")
-	if items := reconcile.PlanBuilds(w.view(), 0); len(items) > 0 {
+	if items := builds.Plan(w.view(), 0); len(items) > 0 {
 		t.Errorf("%d builds are queued for a commit that is not approved", len(items))
 	}
 }
@@ -39,7 +44,7 @@ func TestKeysStayDormantAfterFailedRendering(t *testing.T) {
 	w.accept(failed)
 	in := intake(t, "one", "c1", text)
 	in.Bundle.Stacks[0].Services[0].Main().PostStart = []manifest.LifecycleHook{{Command: []string{"true"}}}
-	if got := reconcile.CarryOver(w.view(), in.Bundle, 0); len(got.Stacks[0].Services[0].Main().PostStart) > 0 {
+	if got := accept.CarryOver(w.view(), in.Bundle, 0); len(got.Stacks[0].Services[0].Main().PostStart) > 0 {
 		t.Error("post_start took effect without a commit")
 	}
 }
@@ -51,24 +56,24 @@ func TestBuildGate(t *testing.T) {
 	in := intake(t, "one", "c2", "shop\n  web web:2")
 	spec := &in.Bundle.Stacks[0]
 	spec.Approval, spec.Services[0].Main().Builds = true, []manifest.Build{{Context: "sha256:1"}}
-	name := reconcile.BuildName("shop", spec.Services[0].Main())
+	name := builds.Name("shop", spec.Services[0].Main())
 	stack := func() state.Stack { e, _ := w.view().Stacks.Get("shop"); return e.Value }
-	record := func() reconcile.Build { e, _ := reconcile.Builds.Get(w.view(), name); return e.Value }
-	update := func(change func(*reconcile.Build)) {
+	record := func() builds.Build { e, _ := builds.Builds.Get(w.view(), name); return e.Value }
+	update := func(change func(*builds.Build)) {
 		b := record()
 		change(&b)
-		w.put(reconcile.Builds.Set(name, b))
+		w.put(builds.Builds.Set(name, b))
 	}
 	var planned uint64
-	expect := func(reason string, phase reconcile.BuildPhase) {
+	expect := func(reason string, phase builds.BuildPhase) {
 		t.Helper()
 		for range 3 {
 			v := w.view()
 			w.propose(reconcile.DecideStacks(v, reconcile.Due(v, planned, nil, w.now), w.time()))
-			w.propose(reconcile.Plan{Items: reconcile.PlanBuilds(v, planned)})
+			w.propose(plan.Plan{Items: builds.Plan(v, planned)})
 			planned = v.Index
 		}
-		st, _ := reconcile.StatusOf(w.view(), "shop")
+		st, _ := status.OfStack(w.view(), "shop")
 		if isApplied := stack().Applied.Release == stack().Wanted.Release; isApplied != (reason == "") ||
 			record().Phase != phase || (reason != "" && st.Reasons[0].ID != reason) {
 			t.Fatalf("applied: %t, build %+v, reasons %v; want %q and %q",
@@ -78,29 +83,29 @@ func TestBuildGate(t *testing.T) {
 
 	in.Format = 4
 	w.accept(in)
-	expect(reconcile.ReasonUpgrade, "")
+	expect(accept.ReasonUpgrade, "")
 	in.Format = 0
 	w.accept(in)
-	expect(reconcile.ReasonApproval, "")
+	expect(plan.ReasonApproval, "")
 	approved := stack()
 	approved.Approved = approved.Wanted.Approval()
 	w.put(state.Set("shop", approved))
-	expect(reconcile.ReasonBuilding, reconcile.BuildPending)
+	expect(builds.ReasonBuilding, builds.BuildPending)
 
-	update(func(b *reconcile.Build) { b.Phase, b.Node = reconcile.BuildRunning, "s1" })
-	expect(reconcile.ReasonBuilding, reconcile.BuildRunning)
+	update(func(b *builds.Build) { b.Phase, b.Node = builds.BuildRunning, "s1" })
+	expect(builds.ReasonBuilding, builds.BuildRunning)
 	server.Gone = &state.Gone{Since: w.now}
 	w.put(state.Set("s1", server))
-	expect(reconcile.ReasonBuilding, reconcile.BuildPending)
-	update(func(b *reconcile.Build) { b.Declined = []string{"s2"} })
-	expect(reconcile.ReasonNoBuilder, reconcile.BuildPending)
+	expect(builds.ReasonBuilding, builds.BuildPending)
+	update(func(b *builds.Build) { b.Declined = []string{"s2"} })
+	expect(builds.ReasonNoBuilder, builds.BuildPending)
 
-	update(func(b *reconcile.Build) { b.Phase, b.Declined = reconcile.BuildFailed, nil })
-	expect(reconcile.ReasonBuildFailed, reconcile.BuildFailed)
-	w.put(reconcile.RetryBuilds(w.view(), "shop")...)
-	expect(reconcile.ReasonBuilding, reconcile.BuildPending)
-	update(func(b *reconcile.Build) { b.Phase = reconcile.BuildSucceeded })
-	expect("", reconcile.BuildSucceeded)
+	update(func(b *builds.Build) { b.Phase, b.Declined = builds.BuildFailed, nil })
+	expect(builds.ReasonBuildFailed, builds.BuildFailed)
+	w.put(operate.RetryBuilds(w.view(), "shop")...)
+	expect(builds.ReasonBuilding, builds.BuildPending)
+	update(func(b *builds.Build) { b.Phase = builds.BuildSucceeded })
+	expect("", builds.BuildSucceeded)
 	if e, _ := w.view().Specs.Get(record().Spec); len(e.Value.Platforms) != 1 || e.Value.Platforms[0] != "linux/arm64" {
 		t.Errorf("the service may run on %v", e.Value.Platforms)
 	}

@@ -8,7 +8,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/builds"
+	"github.com/gitopsd/gitopsd/reconcile/images"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -62,8 +64,8 @@ func (b *buildWorld) render(stacks string) {
 // build runs the queued builds, and deploys the result.
 func (b *buildWorld) build() {
 	b.propose(b.decide())
-	b.propose(reconcile.Plan{Items: reconcile.PlanBuilds(b.view(), 0)})
-	for name, e := range reconcile.Builds.All(b.view()) {
+	b.propose(plan.Plan{Items: builds.Plan(b.view(), 0)})
+	for name, e := range builds.Builds.All(b.view()) {
 		record := e.Value
 		if !record.IsActive() || b.isIdle {
 			continue
@@ -75,27 +77,27 @@ func (b *buildWorld) build() {
 		servers := record.Builders(b.view())
 		record.Node = servers[b.built%len(servers)] // any of them may be first
 		b.servers = append(b.servers, record.Node)
-		record.Phase, record.Digest = reconcile.BuildSucceeded, "sha256:"+code+"-"+base
+		record.Phase, record.Digest = builds.BuildSucceeded, "sha256:"+code+"-"+base
 		if !b.isOld {
 			record.Bases = map[string]string{baseTag: base}
 		}
 		if base == "broken" {
-			record.Phase, record.Digest, record.Error = reconcile.BuildFailed, "", "exit code: 1"
+			record.Phase, record.Digest, record.Error = builds.BuildFailed, "", "exit code: 1"
 		}
-		b.put(reconcile.Builds.Set(name, record))
+		b.put(builds.Builds.Set(name, record))
 	}
 	b.settleFor(2*time.Minute, false)
-	b.propose(reconcile.Plan{Items: reconcile.PlanBuilds(b.view(), 0)})
+	b.propose(plan.Plan{Items: builds.Plan(b.view(), 0)})
 }
 
 func (b *buildWorld) refreshBase(service, digest string) string {
 	b.t.Helper()
 	b.base = digest
-	bases := reconcile.BaseImageRefs(b.view(), "shop", service)
+	bases := images.BaseRefs(b.view(), "shop", service)
 	for i := range bases {
 		bases[i].Digest = digest
 	}
-	message := b.refreshWith(reconcile.RefreshRequest{Bases: bases}, service, cmp.Or(b.tags["ends:main"], "ends:main"))
+	message := b.refreshWith(images.Request{Bases: bases}, service, cmp.Or(b.tags["ends:main"], "ends:main"))
 	b.readGitAgain()
 	b.build()
 	return message
@@ -116,7 +118,7 @@ func (w *world) builtDigest(t state.Task) string {
 	if !c.IsBuilt() {
 		return ""
 	}
-	e, _ := reconcile.Builds.Get(w.view(), reconcile.BuildName(t.Stack, c))
+	e, _ := builds.Builds.Get(w.view(), builds.Name(t.Stack, c))
 	return e.Value.Digest
 }
 
@@ -240,7 +242,7 @@ func TestBuildStaysOnTheServerWithItsCache(t *testing.T) {
 		t.Fatalf("the builds ran on %v", b.servers)
 	}
 	cached := b.servers[0]
-	for why, record := range map[string]reconcile.Build{
+	for why, record := range map[string]builds.Build{
 		"a failure":     {Node: cached, Failures: 1},
 		"no BuildKit":   {Node: cached, Declined: []string{cached}},
 		"a lost server": {Node: "removed"},
@@ -303,21 +305,21 @@ func TestRepeatedBuildStaysReported(t *testing.T) {
 	b := newBuildWorld(t)
 	b.isIdle = true
 	b.push(builtShop)
-	expect := func(reason string, change func(*reconcile.Build)) {
+	expect := func(reason string, change func(*builds.Build)) {
 		t.Helper()
-		for name, e := range reconcile.Builds.All(b.view()) {
+		for name, e := range builds.Builds.All(b.view()) {
 			change(&e.Value)
-			b.put(reconcile.Builds.Set(name, e.Value))
+			b.put(builds.Builds.Set(name, e.Value))
 		}
 		if b.build(); b.stack().Waits.ID != reason {
 			t.Fatalf("the stack waits for %+v, want %s", b.stack().Waits, reason)
 		}
 	}
-	expect(reconcile.ReasonBuilding, func(r *reconcile.Build) { r.Waits, r.Awaits = 1, "base image: away" })
+	expect(builds.ReasonBuilding, func(r *builds.Build) { r.Waits, r.Awaits = 1, "base image: away" })
 	b.expectText(b.stack().Waits.Message, "base image: away")
-	expect(reconcile.ReasonBuildFailed, func(r *reconcile.Build) { r.Failures, r.Error = 1, "exit code: 7" })
+	expect(builds.ReasonBuildFailed, func(r *builds.Build) { r.Failures, r.Error = 1, "exit code: 7" })
 	b.expectText(b.do("status", ""), "gitopsctl retry shop")
-	expect(reconcile.ReasonBuildFailed, func(r *reconcile.Build) { r.Phase, r.Node = reconcile.BuildRunning, "n1" })
+	expect(builds.ReasonBuildFailed, func(r *builds.Build) { r.Phase, r.Node = builds.BuildRunning, "n1" })
 	b.do("retry shop", "")
-	expect(reconcile.ReasonBuilding, func(*reconcile.Build) {})
+	expect(builds.ReasonBuilding, func(*builds.Build) {})
 }

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -40,7 +40,7 @@ func TestCarryOverLogDrivers(t *testing.T) {
 		}
 		want := web(c.image, manifest.Logging{MaxFile: 2, Sink: &manifest.LogSink{Driver: manifest.LogLoki}})
 		b := &manifest.Bundle{Stacks: []manifest.Stack{{Name: "shop", Services: []manifest.Service{want}}}}
-		if b = reconcile.CarryOver(store.View(), b, c.format); !c.ships {
+		if b = accept.CarryOver(store.View(), b, c.format); !c.ships {
 			want = web(c.image, manifest.Logging{})
 		}
 		if got := b.Stacks[0].Services[0]; manifest.Hash(got) != manifest.Hash(want) || c.ships == (len(b.Problems) > 0) {

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -48,7 +48,7 @@ func TestCarryOver(t *testing.T) {
 				b.FormerMounts = map[string][]manifest.FormerMount{"shop": {{Container: "web", Mount: content}}}
 			}
 			before := manifest.Hash(b)
-			got, notices := reconcile.CarryOver(store.View(), b, c.format), ""
+			got, notices := accept.CarryOver(store.View(), b, c.format), ""
 			for _, p := range got.Problems {
 				notices += p.Rule
 			}
@@ -58,7 +58,7 @@ func TestCarryOver(t *testing.T) {
 			if c.notice != "" && manifest.EffectOf(&c.deployed, &c.want) == manifest.Replace {
 				t.Error("the tasks are replaced")
 			}
-			again := reconcile.CarryOver(store.View(), got, c.format)
+			again := accept.CarryOver(store.View(), got, c.format)
 			if manifest.Hash(b) != before || manifest.Hash(again) != manifest.Hash(got) {
 				t.Error("CarryOver modifies its input or is not idempotent")
 			}
@@ -81,7 +81,7 @@ func TestCarryOverKeepsAFormerVariable(t *testing.T) {
 		t.Fatal(err)
 	}
 	for image, want := range map[string]string{"a": "False value-kept", "b": "false"} {
-		b := reconcile.CarryOver(store.View(), &manifest.Bundle{
+		b := accept.CarryOver(store.View(), &manifest.Bundle{
 			Stacks:       []manifest.Stack{{Name: "shop", Services: []manifest.Service{web(image, "false")}}},
 			FormerMounts: map[string][]manifest.FormerMount{"shop": {{Container: "web", Env: "OPEN=False"}}},
 		}, 0)

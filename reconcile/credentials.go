@@ -67,8 +67,8 @@ func (s *serviceRun) rotateCredentials(
 	item = append(item, s.applyMoves(&apart, target, slots, out.Moves, nil)...)
 	if len(s.unplacedSlots) > 0 {
 		//inplace:ok these steps were just added to the plan of this decision
-		s.plan.Steps = append(s.plan.Steps[:steps], slices.DeleteFunc(s.plan.Steps[steps:], func(st Step) bool {
-			return st.Action == ActRefuse
+		s.plan.Steps = append(s.plan.Steps[:steps], slices.DeleteFunc(s.plan.Steps[steps:], func(st plan.Step) bool {
+			return st.Action == plan.ActRefuse
 		})...)
 		svc.Unrotated = cmp.Or(svc.Unrotated, plan.Reasonf(rollout.ReasonUnrotated,
 			"a task with new credentials cannot be placed: ").Quote(apart.Reason))
@@ -79,7 +79,7 @@ func (s *serviceRun) rotateCredentials(
 	svc.Gen, s.unplacedSlots = apart.Gen, unplaced
 	svc.Watches = svc.Watches || apart.Watches || svc.Unrotated.ID != "" || svc.FormerStable != ""
 	if svc.Unrotated.ID != "" && s.unrotated.ID == "" {
-		s.addStep(Step{Action: ActRefuse, Service: s.service, Revision: svc.Revision, Reason: svc.Unrotated})
+		s.addStep(plan.Step{Action: plan.ActRefuse, Service: s.service, Revision: svc.Revision, Reason: svc.Unrotated})
 	}
 	return item
 }

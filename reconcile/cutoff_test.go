@@ -8,6 +8,8 @@ import (
 
 	"github.com/gitopsd/gitopsd/fixtures/scenario"
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/accept"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -17,7 +19,7 @@ type policySite struct {
 	ingress, egress *manifest.AllowList
 }
 
-func (s policySite) intake(t *testing.T, commit int) reconcile.Intake {
+func (s policySite) intake(t *testing.T, commit int) accept.Intake {
 	if s.caller == "" {
 		s.caller = "app app:1 env.DB_HOST=db:5432"
 	}
@@ -68,7 +70,7 @@ func TestPlanWarnsOfACallerThatAPolicyCutsOff(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			w, run := threeNodes(t)
-			var plan reconcile.Plan
+			var plan plan.Plan
 			for i, site := range c.commits {
 				var err error
 				if plan, err = reconcile.Forecast(w.view(), site.intake(t, i+1), w.time()); err != nil {

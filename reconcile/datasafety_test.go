@@ -8,7 +8,11 @@ import (
 
 	"github.com/gitopsd/gitopsd/fixtures/scenario"
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/images"
+	"github.com/gitopsd/gitopsd/reconcile/operate"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 )
 
 // runDataCommand runs the commands of TestReconcile that concern data and images:
@@ -35,33 +39,39 @@ func (w *world) runDataCommand(d *datadriven.TestData, arg func(int) string) {
 			w.say("%s %v", id, r.Value.Images)
 		}
 	case "refresh":
-		refs := reconcile.ImageRefs(v, arg(0), "")
+		refs := images.Refs(v, arg(0), "")
 		for i := range refs {
 			refs[i].Digest = w.resolve(refs[i].Image)
 		}
-		items, message := reconcile.Refresh(v, arg(0), refs, w.now)
-		w.say("%s", message)
+		r, err := operate.Refresh(v, images.Request{Stack: arg(0), Images: refs}, w.now)
+		var items []state.Item
+		if err != nil {
+			r.Message = err.Error()
+		} else if len(r.Changes) > 0 {
+			items = []state.Item{r.Changes}
+		}
+		w.say("%s", r.Message)
 		w.apply(state.Command{At: w.now, Items: items})
 	case "gates":
-		var tasks []reconcile.LocalTask
+		var tasks []volumes.LocalTask
 		for id, t := range v.Tasks.All() {
 			r, _ := v.Reports.Get(id)
 			spec := &v.Specs.Ref(t.Value.Spec).Value.Service
-			tasks = append(tasks, reconcile.LocalTask{
+			tasks = append(tasks, volumes.LocalTask{
 				Task:    &t.Value,
 				Spec:    spec,
 				Volumes: scenario.ImageVolumes(spec),
 				Active:  r.Value.Running(),
 			})
 		}
-		gates := reconcile.DataGates(v, tasks)
+		gates := volumes.DataGates(v, tasks)
 		for _, id := range state.Keys(gates) {
 			w.say("%s: %s", id, gates[id])
 		}
 	case "impact":
 		w.say("%s", strings.Join(reconcile.DrainImpact(v, arg(0), w.time()), "\n"))
 	case "updated":
-		st, _ := reconcile.StatusOf(v, arg(0))
+		st, _ := status.OfStack(v, arg(0))
 		for _, s := range st.Services {
 			w.say("%s %d/%d", s.Name, s.Updated, s.Desired)
 		}

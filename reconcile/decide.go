@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -13,19 +14,19 @@ import (
 
 // Decide plans the changes that move the cluster toward the accepted revisions, and when to decide
 // again. The plan is empty once the cluster has converged.
-func Decide(v *state.View, now Now) Plan { return NewIndex(v).Decide(now) }
+func Decide(v *state.View, now plan.Now) plan.Plan { return NewIndex(v).Decide(now) }
 
 // Decide is [Decide] for the index's view.
-func (ix *Index) Decide(now Now) Plan { return ix.decide(ix.v.Stacks.All(), now) }
+func (ix *Index) Decide(now plan.Now) plan.Plan { return ix.decide(ix.v.Stacks.All(), now) }
 
 // DecideStacks is [Decide] for the named stacks. If they include all stacks that are [Due], the
 // plan is the same.
-func DecideStacks(v *state.View, names []string, now Now) Plan {
+func DecideStacks(v *state.View, names []string, now plan.Now) plan.Plan {
 	return NewIndex(v).DecideStacks(names, now)
 }
 
 // DecideStacks is [DecideStacks] for the index's view.
-func (ix *Index) DecideStacks(names []string, now Now) Plan {
+func (ix *Index) DecideStacks(names []string, now plan.Now) plan.Plan {
 	return ix.decide(func(yield func(string, state.Entry[state.Stack]) bool) {
 		for _, name := range names {
 			if e, ok := ix.v.Stacks.Get(name); ok && !yield(name, e) {
@@ -35,7 +36,7 @@ func (ix *Index) DecideStacks(names []string, now Now) Plan {
 	}, now)
 }
 
-func (ix *Index) decide(stacks iter.Seq2[string, state.Entry[state.Stack]], now Now) Plan {
+func (ix *Index) decide(stacks iter.Seq2[string, state.Entry[state.Stack]], now plan.Now) plan.Plan {
 	d := ix.decision(now)
 	d.decideStacks(stacks)
 	return d.finish()

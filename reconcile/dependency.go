@@ -38,7 +38,7 @@ func (s *serviceRun) restartAfterDependencies(svc *state.Service, target *manife
 		if newest > seen && s.plannedService(dep.Service).Step == state.StepDone && deployment.PolicyDenial(&s.next).ID == "" {
 			seen = newest
 			transition.RestartForDependency(svc, s.now.Log)
-			s.addStep(Step{Action: ActReplace, Cause: CauseRevision, Service: s.service, Revision: svc.Revision,
+			s.addStep(plan.Step{Action: plan.ActReplace, Cause: plan.CauseRevision, Service: s.service, Revision: svc.Revision,
 				Reason: plan.Reasonf(rollout.ReasonRestart, "dependency %s was replaced (depends_on with restart: true)",
 					dep.Service)})
 		}

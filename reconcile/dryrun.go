@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/forecast"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -12,7 +13,7 @@ import (
 // dryRun records a simulated decision in which every rollout succeeds at once. steps.go marks the steps
 // that it skips or adds.
 type dryRun struct {
-	places map[string][]Placement       // by service
+	places map[string][]plan.Placement  // by service
 	specs  map[string]*manifest.Service // of tasks that are changed in place
 	looks  map[string]state.HostLook    // the findings that each stack needs
 	late   []string                     // services that are decided after the others of their stack
@@ -41,7 +42,7 @@ func (s *serviceRun) noteCreated(t *state.Task, spec *manifest.Service) {
 	if s.dry == nil {
 		return
 	}
-	p := Placement{Slot: t.Slot, Node: t.Node, Name: s.v.NodeName(t.Node), Why: s.placedBecause}
+	p := plan.Placement{Slot: t.Slot, Node: t.Node, Name: s.v.NodeName(t.Node), Why: s.placedBecause}
 	for _, e := range s.v.TasksIn(state.SlotKey(t.Key(), t.Slot)) {
 		if e.Value.Desired == state.DesiredStop {
 			continue
@@ -58,7 +59,7 @@ func (s *serviceRun) noteCreated(t *state.Task, spec *manifest.Service) {
 // noteUnplaced records a slot that a dry run could not place.
 func (s *stackRun) noteUnplaced(key string, slot int) {
 	if s.dry != nil {
-		s.dry.places[key] = append(s.dry.places[key], Placement{Slot: slot})
+		s.dry.places[key] = append(s.dry.places[key], plan.Placement{Slot: slot})
 	}
 }
 
@@ -83,12 +84,12 @@ func (d *decision) simulateUpdate(t state.Task, spec *manifest.Service) {
 }
 
 // simulate implements [forecast.Simulator].
-func simulate(v *state.View, now Now, late []string) *forecast.DryRun {
+func simulate(v *state.View, now plan.Now, late []string) *forecast.DryRun {
 	d := NewIndex(v).decision(now)
 	d.moveLimit = 1 << 30 // in effect, none
 	d.released = map[string]bool{}
 	d.dry = &dryRun{
-		places: map[string][]Placement{},
+		places: map[string][]plan.Placement{},
 		specs:  map[string]*manifest.Service{},
 		looks:  map[string]state.HostLook{},
 		late:   late,

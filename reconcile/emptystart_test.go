@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/accept"
+	"github.com/gitopsd/gitopsd/reconcile/gc"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -61,7 +63,7 @@ func TestEmptyStartsCompareDirectories(t *testing.T) {
 		w.deployRouted("fleet", mountingStack(c.before))
 		w.deployRouted("fleet", mountingStack(c.after))
 		waiting := w.awaitedApprovals()
-		if got := len(waiting) > 0 && waiting[0].ID == reconcile.ReasonStartsEmpty; got != c.needsApproval {
+		if got := len(waiting) > 0 && waiting[0].ID == accept.ReasonStartsEmpty; got != c.needsApproval {
 			t.Errorf("%+v: the source waits for %v", c, waiting)
 		}
 	}
@@ -113,12 +115,12 @@ func TestRemovedStacksLeaveTheirOwner(t *testing.T) {
 	others := routedStacks("a b c")
 	w.deployRouted("fleet", append(mountingStack("volume:pg:/data"), others...))
 	w.deployRouted("fleet", others)
-	w.propose(reconcile.Collect(w.view()))
+	w.propose(gc.Collect(w.view()))
 	if owner, _ := state.FormerOwners.Get(w.view(), "shop"); owner.Value != "fleet" || w.view().Stacks.Ref("shop") != nil {
 		t.Fatalf("the former owner is %q", owner.Value)
 	}
 	w.put(state.Delete[state.Volume]("n1/volume/pg", w.view().Volumes.Ref("n1/volume/pg").Version))
-	w.propose(reconcile.Collect(w.view()))
+	w.propose(gc.Collect(w.view()))
 	if _, exists := state.FormerOwners.Get(w.view(), "shop"); exists {
 		t.Error("the record has outlived the volume")
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/nodes"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -46,12 +47,12 @@ func (s *serviceRun) displacementReason(target *manifest.Service, n *schedule.No
 }
 
 // causeOf classifies a reason. Changes forced by nodes count as healing.
-func causeOf(why state.Reason) Cause {
+func causeOf(why state.Reason) plan.Cause {
 	switch why.ID {
-	case ReasonDisplaced, ReasonNodeGone, ReasonPreempted, ReasonRebalanced, rollout.ReasonRotated:
-		return CauseHeal
+	case plan.ReasonDisplaced, plan.ReasonNodeGone, plan.ReasonPreempted, plan.ReasonRebalanced, rollout.ReasonRotated:
+		return plan.CauseHeal
 	}
-	return CauseRevision
+	return plan.CauseRevision
 }
 
 // evacuate replaces displaced tasks. It skips the slots in moves, because a plan writes each task
@@ -120,7 +121,7 @@ func (s *serviceRun) evacuate(
 				Slot:  slot.Number,
 				Ready: !first,
 				Held:  s.specForMove(svc, target, slot),
-				Why:   state.Reason{ID: ReasonDisplaced, Message: "replaces " + last.ID + ": " + why},
+				Why:   state.Reason{ID: plan.ReasonDisplaced, Message: "replaces " + last.ID + ": " + why},
 			})
 			if len(made) > 0 {
 				item = append(item, made...)
@@ -190,7 +191,7 @@ func (s *serviceRun) stopDrained(tasks []rollout.Task, spare *int, why string) s
 }
 
 func (s *serviceRun) stopDisplaced(t rollout.Task, why string) state.Change {
-	return s.stopTask(t.Task, t.Version, CauseHeal, state.Reason{ID: ReasonDisplaced, Message: why})
+	return s.stopTask(t.Task, t.Version, plan.CauseHeal, state.Reason{ID: plan.ReasonDisplaced, Message: why})
 }
 
 // stopReason adds a task's displacement, if any, to the reason for stopping it.
@@ -199,11 +200,11 @@ func (s *serviceRun) stopReason(m rollout.Move) state.Reason {
 	switch {
 	case s.slotNodes != nil && m.Why.ID == rollout.ReasonScale:
 		return state.Reason{
-			ID:      ReasonDisplaced,
+			ID:      plan.ReasonDisplaced,
 			Message: cmp.Or(why, "its node is no longer eligible or already runs a task of the service"),
 		}
 	case why != "":
-		return state.Reason{ID: ReasonDisplaced, Message: m.Why.Message + ": " + why}
+		return state.Reason{ID: plan.ReasonDisplaced, Message: m.Why.Message + ": " + why}
 	}
 	return m.Why
 }

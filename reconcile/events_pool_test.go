@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/gc"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -17,7 +17,7 @@ func TestRefusalsDisplaceNoOtherEvents(t *testing.T) {
 		changes = append(changes, state.Set(key, state.Event{Kind: state.EventRefused, From: "n1"}))
 	}
 	w.put(changes...)
-	for _, item := range reconcile.Collect(w.view()).Items {
+	for _, item := range gc.Collect(w.view()).Items {
 		w.put(item...)
 	}
 	counts := map[string]int{}

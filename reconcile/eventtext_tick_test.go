@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/jobs"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -16,9 +18,9 @@ func TestFrequentTicksAreNoEvents(t *testing.T) {
 		if _, err := s.Try(now, []state.Item{{state.Set("shop/job", job)}}); err != nil {
 			t.Fatal(err)
 		}
-		plan := reconcile.Plan{Steps: []reconcile.Step{
-			{Stack: "shop", Service: "job", Reason: state.Reason{ID: reconcile.ReasonTick}},
-			{Stack: "shop", Service: "job", Reason: state.Reason{ID: reconcile.ReasonMissed}},
+		plan := plan.Plan{Steps: []plan.Step{
+			{Stack: "shop", Service: "job", Reason: state.Reason{ID: jobs.ReasonTick}},
+			{Stack: "shop", Service: "job", Reason: state.Reason{ID: jobs.ReasonMissed}},
 		}}
 		if reconcile.WordEvents(s.View(), &plan); len(plan.Steps) != want {
 			t.Errorf("every %s: the events are %v, want %d", interval, plan.Steps, want)

@@ -10,12 +10,14 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api/report"
 	"github.com/gitopsd/gitopsd/fixtures/scenario"
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/accept"
+	"github.com/gitopsd/gitopsd/reconcile/operate"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // shopWith returns a revision of one service, whose stack has the fields that are set in settings.
-func (w *world) shopWith(image string, settings manifest.Stack) reconcile.Intake {
+func (w *world) shopWith(image string, settings manifest.Stack) accept.Intake {
 	in := w.readRevision("apps", "shop\n web "+image)
 	for field, value := range reflect.ValueOf(settings).Fields() {
 		if !value.IsZero() {
@@ -26,7 +28,7 @@ func (w *world) shopWith(image string, settings manifest.Stack) reconcile.Intake
 }
 
 // printPlan returns what a terminal shows of a revision.
-func (w *world) printPlan(in reconcile.Intake) string {
+func (w *world) printPlan(in accept.Intake) string {
 	w.t.Helper()
 	plan, err := reconcile.Forecast(w.view(), in, w.time())
 	if err != nil {
@@ -42,7 +44,7 @@ func planSettings(t *testing.T, before, after manifest.Stack) string {
 	w := newPlanWorld(t)
 	w.deployRevision("apps", "shop\n web web:1")
 	stack := w.view().Stacks.Ref("shop").Value
-	release, item, _ := reconcile.StoreRelease(w.view(), &w.shopWith("web:1", before).Bundle.Stacks[0], nil)
+	release, item, _ := operate.StoreRelease(w.view(), &w.shopWith("web:1", before).Bundle.Stacks[0], nil)
 	stack.Applied = &state.Applied{Revision: stack.Applied.Revision, Release: release}
 	stack.Wanted.Release = release
 	w.put(append(item, state.Set("shop", stack))...)

@@ -9,7 +9,11 @@ import (
 
 	"github.com/gitopsd/gitopsd/fixtures/scenario"
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/accept"
+	"github.com/gitopsd/gitopsd/reconcile/forecast"
+	"github.com/gitopsd/gitopsd/reconcile/operate"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 )
 
 func newPlanWorld(t *testing.T) *world {
@@ -20,7 +24,7 @@ func newPlanWorld(t *testing.T) *world {
 	return w
 }
 
-func (w *world) readRevision(source, text string) reconcile.Intake {
+func (w *world) readRevision(source, text string) accept.Intake {
 	w.t.Helper()
 	in, err := scenario.Intake(source, fmt.Sprintf("c%df", w.entry), text)
 	if err != nil {
@@ -58,7 +62,7 @@ func TestForecastWarnsOfDowntime(t *testing.T) {
 	} {
 		w := newPlanWorld(t)
 		w.deployRevision("apps", "shop\n web web:1 "+words)
-		if got := w.forecast("shop\n web web:2 " + words); strings.Contains(got, reconcile.ReasonDowntime) != want {
+		if got := w.forecast("shop\n web web:2 " + words); strings.Contains(got, forecast.ReasonDowntime) != want {
 			t.Errorf("%s: %s", words, got)
 		}
 	}
@@ -89,7 +93,7 @@ func TestProductionWinsAPortAgainstAPreview(t *testing.T) {
 		t.Fatalf("the preview has port %d", port())
 	}
 	w.deployRevision("apps", "site\n web web:1 port=30000:80")
-	if status, _ := reconcile.StatusOf(w.view(), "site"); port() != 30001 || !status.Ready || len(status.Reasons) > 0 {
+	if status, _ := status.OfStack(w.view(), "site"); port() != 30001 || !status.Ready || len(status.Reasons) > 0 {
 		t.Errorf("the preview has port %d, and production is %+v", port(), status)
 	}
 }
@@ -100,7 +104,7 @@ func TestRestartNamesWhatItWaitsFor(t *testing.T) {
 	delay := func() string {
 		svc := w.view().Services.Ref("site/proxy").Value
 		svc.Restart, svc.Step = svc.Restart+1, state.StepUpdating
-		return reconcile.RestartDelay(w.view(), w.view().Stacks.Ref("site").Value, svc).Message
+		return operate.RestartDelay(w.view(), w.view().Stacks.Ref("site").Value, svc).Message
 	}
 	if got := delay(); got != "" {
 		t.Errorf("an idle stack waits: %s", got)

@@ -136,7 +136,7 @@ func (s *serviceRun) awaitsGang(svc *state.Service, spec *manifest.Service) (wai
 		other, _ := s.v.Services.Get(state.ServiceKey(s.name, at.service))
 		hasFailed := at.task != nil && other.Value.Step == state.StepPaused && slices.Contains(other.Value.Failed, at.task.ID)
 		if hasFailed && svc.Step == state.StepUpdating {
-			transition.Pause(svc, plan.PassOn(ReasonJobFailed, "gang "+spec.JobLimit.Gang+" cannot start: ", other.Value.Reason))
+			transition.Pause(svc, plan.PassOn(plan.ReasonJobFailed, "gang "+spec.JobLimit.Gang+" cannot start: ", other.Value.Reason))
 		}
 	}
 	return waits

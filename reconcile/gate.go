@@ -40,17 +40,17 @@ func (s *stackRun) passGate() bool {
 		st.Waits = nil
 		return false
 	}
-	addStep := func(action Action, cause Cause, why state.Reason) {
-		s.addStep(Step{Action: action, Cause: cause, Source: st.Source, Revision: w.Revision, Reason: why})
+	addStep := func(action plan.Action, cause plan.Cause, why state.Reason) {
+		s.addStep(plan.Step{Action: action, Cause: cause, Source: st.Source, Revision: w.Revision, Reason: why})
 	}
 	if why := s.waitReason(rel); why != nil && !isKept {
 		if st.Waits == nil || !st.Waits.SameAs(*why) {
 			st.Waits = why
-			action := ActWait
+			action := plan.ActWait
 			if builds.IsBlocked(st) {
-				action = ActBlock
+				action = plan.ActBlock
 			}
-			addStep(action, CauseRevision, *why)
+			addStep(action, plan.CauseRevision, *why)
 		}
 		return false
 	}
@@ -66,14 +66,14 @@ func (s *stackRun) passGate() bool {
 		st.Delay = state.Reason{}
 		st.WithVolumes = volumes.ArePruned(*rel, src.Value.PruneVolumes)
 		if hasGate || !isKept { // otherwise Accept has reported it
-			addStep(ActRemove, CausePrune, w.Reasons[0])
+			addStep(plan.ActRemove, plan.CausePrune, w.Reasons[0])
 		}
 		return true
 	}
 	s.recordBuildPlatforms()
 	s.relocations = append(accept.UpdateWanted(s.v, st), deployment.RestartRelocated(s.v, st, *rel, s.now.Log)...)
 	deployment.Follow(st, state.Applied{Revision: w.Revision, Release: st.Wanted.Release}, s.now.Log)
-	addStep(ActAccept, CauseRevision, plan.Reasonf(ReasonRevision, "deploying %s", st.Outcome.Change()))
+	addStep(plan.ActAccept, plan.CauseRevision, plan.Reasonf(plan.ReasonRevision, "deploying %s", st.Outcome.Change()))
 	return true
 }
 
@@ -95,7 +95,7 @@ func (s *stackRun) waitReason(rel *state.Release) *state.Reason {
 	if deployment.GateOf(s.v, &s.next, rel).Gated() {
 		why = s.gateReason(rel)
 	}
-	if why != nil && why.ID == ReasonApproval {
+	if why != nil && why.ID == plan.ReasonApproval {
 		return why
 	}
 	if absent := deployment.AwaitedNode(s.v, &rel.Stack); absent != nil && !s.next.Wanted.Removal() {
@@ -108,22 +108,22 @@ func (s *stackRun) buildReason() *state.Reason {
 	var waiting []string
 	for _, c := range builds.BuiltContainers(s.v, builds.SpecsOfRelease(s.v, s.next.Wanted.Release)...) {
 		switch b := builds.Of(s.v, s.name, c); {
-		case b.Phase == BuildFailed || b.Error != "":
-			return new(plan.Reasonf(ReasonBuildFailed, "the build of %s failed: %s", c.Name, b.Error).
+		case b.Phase == builds.BuildFailed || b.Error != "":
+			return new(plan.Reasonf(builds.ReasonBuildFailed, "the build of %s failed: %s", c.Name, b.Error).
 				Advise("see `gitopsctl build logs %s/%s`; push a fix, or run `gitopsctl retry %[1]s`", s.name, b.Container))
-		case b.Phase == BuildPending && len(b.Builders(s.v)) == 0:
-			return new(plan.Reasonf(ReasonNoBuilder, "%s must be built, but no server has BuildKit", c.Name).
+		case b.Phase == builds.BuildPending && len(b.Builders(s.v)) == 0:
+			return new(plan.Reasonf(builds.ReasonNoBuilder, "%s must be built, but no server has BuildKit", c.Name).
 				Advise("install buildkitd and buildctl in the PATH of gitopsd on a server"))
 		case b.Awaits != "":
 			waiting = append(waiting, c.Name+" (waiting for its "+b.Awaits+")")
-		case b.Phase != BuildSucceeded:
+		case b.Phase != builds.BuildSucceeded:
 			waiting = append(waiting, c.Name)
 		}
 	}
 	if len(waiting) == 0 {
 		return nil
 	}
-	return new(plan.Reasonf(ReasonBuilding, "building %s", strings.Join(waiting, ", ")))
+	return new(plan.Reasonf(builds.ReasonBuilding, "building %s", strings.Join(waiting, ", ")))
 }
 
 // recordBuildPlatforms restricts the wanted services to the platforms that they were built for.

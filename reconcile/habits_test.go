@@ -6,9 +6,12 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
+	"github.com/gitopsd/gitopsd/reconcile/sites"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -21,7 +24,7 @@ type application struct {
 func newApplication(t *testing.T, service string) application {
 	w, run := threeNodes(t)
 	w.defersIndexCheck = true
-	w.checker = &reconcile.SiteChecker{}
+	w.checker = &sites.Checker{}
 	a := application{w, run}
 	a.deploy("c1", service, 2*time.Minute)
 	return a
@@ -41,7 +44,7 @@ func (a application) deploy(commit, service string, span time.Duration) {
 // want compares the outcome, whether the service counts as ready and has its ports, and its finding.
 func (a application) want(want string) {
 	a.t.Helper()
-	status, _ := reconcile.StatusOf(a.view(), "app")
+	status, _ := status.OfStack(a.view(), "app")
 	got := string(status.Outcome.Kind)
 	if status.Services[0].Ready > 0 {
 		got += " ready"
@@ -159,7 +162,7 @@ func TestImageChecksRestartUntilAnUpgradedStackChanges(t *testing.T) {
 		in := intake(t, "one", "c"+c.image[4:], "shop\n  web "+c.image)
 		in.Format = c.format
 		in.Bundle.Stacks[0].Services[0].RestartUnhealthy = true
-		in.Bundle = reconcile.CarryOver(w.view(), in.Bundle, c.format)
+		in.Bundle = accept.CarryOver(w.view(), in.Bundle, c.format)
 		w.accept(in)
 		spares := w.view().Stacks.Ref("shop").Value.SparesUnhealthy
 		if isStored := in.Bundle.Stacks[0].Services[0].RestartUnhealthy; isStored != c.isStored || spares != c.isStored {

@@ -219,9 +219,9 @@ func (s *serviceRun) stopPredecessors(t rollout.Task, svc *state.Service, target
 			was.Baseline = cmp.Or(answers.Baseline(s.v, r.Service), was.Baseline) // in case it returns
 			item = append(item, state.Put(r.Service, e.Version, was))
 		}
-		why := plan.Reasonf(ReasonPruned, "removed from Git in %s, and %s needs its ports, data or resources",
+		why := plan.Reasonf(plan.ReasonPruned, "removed from Git in %s, and %s needs its ports, data or resources",
 			s.next.Applied.Revision, t.ID)
-		item = append(item, s.stopTask(r.task, r.version, CausePrune, why))
+		item = append(item, s.stopTask(r.task, r.version, plan.CausePrune, why))
 	}
 	return item, len(inWay) > 0
 }

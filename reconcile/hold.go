@@ -26,9 +26,9 @@ func (s *serviceRun) applyHolds(svc *state.Service, target *manifest.Service, it
 		return false
 	}
 	svc.Hold = state.HoldStopped
-	cause := CausePerson
+	cause := plan.CausePerson
 	if len(ofNetworks) > 0 {
-		cause = CauseRevision
+		cause = plan.CauseRevision
 		if svc.Step == state.StepDone && !target.Job() { // the deployment must see it work again
 			svc.Baseline = cmp.Or(answers.Baseline(s.v, s.key), svc.Baseline)
 			transition.Begin(svc, s.now.Log)
@@ -122,7 +122,7 @@ func (s *stackRun) lockedVolume(target *manifest.Service, slot int) state.Reason
 		for _, key := range hold.Value.Volumes {
 			e, ok := s.v.Volumes.Get(key)
 			if ok && !data.IsOfOtherSlot(e.Value, target.Name, slot) && data.UsesCopy(s.v, s.name, target, e.Value) {
-				return plan.Reasonf(ReasonNoPlace, "volume %s is locked", e.Value.Name).Advise("see `gitopsctl volume operations`")
+				return plan.Reasonf(plan.ReasonNoPlace, "volume %s is locked", e.Value.Name).Advise("see `gitopsctl volume operations`")
 			}
 		}
 	}

@@ -8,7 +8,9 @@ import (
 
 	"github.com/gitopsd/gitopsd/fixtures/scenario"
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/forecast"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -199,7 +201,7 @@ func TestRevertOfAHeldRenameLeavesNothing(t *testing.T) {
 			run("commit "+id, settings+name+"\n  db db:1 volume=data"+idleStacks)
 			run("settle", "")
 		}
-		status, _ := reconcile.StatusOf(w.view(), "shop")
+		status, _ := status.OfStack(w.view(), "shop")
 		if !status.Ready || w.view().Stacks.Has("store") || !w.view().Tasks.Has("shop/db.1.1") {
 			t.Errorf("with %q:\n%s", settings, run("status", ""))
 		}
@@ -247,7 +249,7 @@ func TestPlanListsWhatClientsLose(t *testing.T) {
 		got := ""
 		for _, s := range plan.Steps {
 			for _, why := range s.Warnings {
-				if why.ID == reconcile.ReasonLoss {
+				if why.ID == forecast.ReasonLoss {
 					got += why.Message
 				}
 			}
@@ -287,7 +289,7 @@ func TestSuspendedStackReportsAPendingSecret(t *testing.T) {
 		in.Bundle.Stacks[0].Secrets = []manifest.Secret{{Name: "db", Ref: ref, External: true}}
 		w.accept(in)
 		run("settle", "")
-		status, _ := reconcile.StatusOf(w.view(), "shop")
+		status, _ := status.OfStack(w.view(), "shop")
 		return status.Problems
 	}
 	commit("old")
@@ -308,11 +310,11 @@ func TestLostNameIsOnlyANoteInThePlan(t *testing.T) {
 		caller := "shop\n  app app:1 net=site@site env." + variable + "\n"
 		w := newPlanWorld(t)
 		w.deployRevision("apps", caller+"store\n  db db:1 net=site@site\n"+idleStacks)
-		if plan := w.forecast(caller + idleStacks); strings.Contains(plan, reconcile.ReasonLoss) != isCall {
+		if plan := w.forecast(caller + idleStacks); strings.Contains(plan, forecast.ReasonLoss) != isCall {
 			t.Errorf("with %s, the plan is\n%s", variable, plan)
 		}
 		w.deployRevision("apps", caller+idleStacks)
-		if st, _ := reconcile.StatusOf(w.view(), "shop"); len(st.Problems) > 0 || w.view().Services.Has("store/db") {
+		if st, _ := status.OfStack(w.view(), "shop"); len(st.Problems) > 0 || w.view().Services.Has("store/db") {
 			t.Errorf("with %s, the removal was held or left a warning: %v", variable, st.Problems)
 		}
 	}

@@ -6,7 +6,9 @@ import (
 	"github.com/cockroachdb/datadriven"
 
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 )
 
 // runVolumeCommand runs the commands of TestReconcile that concern the copies of volumes:
@@ -36,7 +38,7 @@ func (w *world) runVolumeCommand(d *datadriven.TestData, arg func(int) string) {
 		if d.Cmd == "duplicate" {
 			return
 		}
-		_, tasks := reconcile.VolumeUsers(v, arg(0))
+		_, tasks := volumes.Users(v, arg(0))
 		w.put(state.Delete[state.Volume](arg(0), e.Version))
 		for _, id := range tasks {
 			t, _ := v.Tasks.Get(id)
@@ -50,9 +52,9 @@ func (w *world) runVolumeCommand(d *datadriven.TestData, arg func(int) string) {
 		w.put(state.FinalSnapshots.Delete(arg(0), e.Version))
 	case "copies":
 		for key, e := range v.Volumes.All() {
-			w.say("%s [%s] needed by %v", key, reconcile.RoleOf(v, e.Value), reconcile.ServicesNeeding(v, e.Value))
+			w.say("%s [%s] needed by %v", key, data.RoleOf(v, e.Value), volumes.ServicesNeeding(v, e.Value))
 		}
-		for _, split := range reconcile.Splits(v) {
+		for _, split := range volumes.Splits(v) {
 			w.say("%s: %s", split.Stack, split.Reason)
 		}
 	default:

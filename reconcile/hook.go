@@ -83,7 +83,7 @@ func (s *stackRun) hookResult(name string, svc state.Service) (turn, state.Reaso
 	case goesOn:
 		return turnWaits, state.Reason{}
 	case failed != nil:
-		return turnNever, plan.PassOn(ReasonJobFailed, name+" failed: ", *failed)
+		return turnNever, plan.PassOn(plan.ReasonJobFailed, name+" failed: ", *failed)
 	}
 	return turnNow, state.Reason{}
 }

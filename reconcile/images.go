@@ -116,15 +116,7 @@ func (s *serviceRun) holdForImageData(svc *state.Service, moves []rollout.Move) 
 	if problem == "" {
 		return moves
 	}
-	s.blockUpdate(plan.Reasonf(ReasonImageMovedData, "the new image of %s %s", s.key, problem).
+	s.blockUpdate(plan.Reasonf(migration.ReasonImageMovedData, "the new image of %s %s", s.key, problem).
 		Advise("to start without that data, run `gitopsctl approve %s`", s.name))
 	return slices.DeleteFunc(slices.Clone(moves), isHandover)
-}
-
-// ReasonEarlierDigest is the note of a deployment that returns to the digest that a tag had before.
-const ReasonEarlierDigest = images.ReasonEarlierDigest
-
-// DigestOf returns the digest that a container of a stored spec has run in a stack, or "" if none is known.
-func DigestOf(v *state.View, stack, spec, container string) string {
-	return images.PinOf(v, stack, spec, container)
 }

@@ -9,6 +9,8 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/data"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -99,10 +101,10 @@ func TestIndexFollowsTheView(t *testing.T) {
 				vol := state.Volume{Kind: manifest.MountVolume, Name: "data", Stack: "a", Node: fmt.Sprintf("n%d", rapid.IntRange(0, 3).Draw(rt, "node")), Own: true}
 				if rapid.Bool().Draw(rt, "anonymous") {
 					vol.Kind, vol.Service, vol.Slot = manifest.MountAnonymous, "x", rapid.IntRange(1, 2).Draw(rt, "slot")
-					vol.Name = reconcile.SlotVolumes("a", "x", vol.Slot) + rapid.SampledFrom([]string{"var", "var/lib"}).Draw(rt, "target")
+					vol.Name = data.SlotVolumes("a", "x", vol.Slot) + rapid.SampledFrom([]string{"var", "var/lib"}).Draw(rt, "target")
 				}
 				if rapid.IntRange(0, 3).Draw(rt, "removing") == 0 {
-					vol.Removing = &state.Reason{ID: reconcile.ReasonPruned}
+					vol.Removing = &state.Reason{ID: plan.ReasonPruned}
 				}
 				key := state.VolumeKey(vol.Node, vol.Kind, vol.Name)
 				put(drop(rt, s.View().Volumes, key, state.Set(key, vol)))
@@ -110,7 +112,7 @@ func TestIndexFollowsTheView(t *testing.T) {
 			if !rapid.Bool().Draw(rt, "looks") {
 				continue
 			}
-			v, at := s.View(), reconcile.Now{Log: now, Wall: now}
+			v, at := s.View(), plan.Now{Log: now, Wall: now}
 			carried.Advance(v)
 			if rapid.IntRange(0, 3).Draw(rt, "whole") == 0 {
 				carried.Whole()
@@ -226,7 +228,7 @@ func drawTask(rt *rapid.T, v *state.View, specs []string) state.Item {
 	t.ID = state.TaskID(t.Stack, t.Service, t.Slot, t.Gen)
 	t.Made, t.Done = v.At, v.At
 	if rapid.IntRange(0, 4).Draw(rt, "moved") == 0 {
-		t.Why.ID = reconcile.ReasonRebalanced
+		t.Why.ID = plan.ReasonRebalanced
 	}
 	for _, name := range []string{"a_net", "b_net"} {
 		if rapid.IntRange(0, 2).Draw(rt, name) == 0 {

@@ -124,7 +124,7 @@ func (s *serviceRun) endJobs(
 				return item
 			}
 			if next.End != t.End {
-				s.addStep(plan.TaskStep(ActStop, CauseRevision, &t.Task, next.End))
+				s.addStep(plan.TaskStep(plan.ActStop, plan.CauseRevision, &t.Task, next.End))
 			}
 			item = append(item, state.Put(t.ID, t.Version, next))
 		}
@@ -147,7 +147,7 @@ func (s *serviceRun) trimRunHistory() state.Item {
 			item = append(item, plan.DeleteTask(s.v, t.ID, t.Version)...)
 			continue
 		}
-		t.Desired, t.StopWhy = state.DesiredStop, plan.Reasonf(ReasonHistory, "the service keeps its last %d runs",
+		t.Desired, t.StopWhy = state.DesiredStop, plan.Reasonf(jobs.ReasonHistory, "the service keeps its last %d runs",
 			manifest.DefaultHistory)
 		item = append(item, state.Put(t.ID, t.Version, t.Task))
 	}

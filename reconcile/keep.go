@@ -8,6 +8,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/ties"
 	"github.com/gitopsd/gitopsd/reconcile/migration"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -109,7 +110,7 @@ func (s *stackRun) keepStack() bool {
 		}
 		if st.Waits == nil || !st.Waits.SameAs(why) {
 			st.Waits = &why
-			s.addStep(Step{Action: ActWait, Cause: CausePrune, Source: st.Source, Revision: st.Wanted.Revision, Reason: why})
+			s.addStep(plan.Step{Action: plan.ActWait, Cause: plan.CausePrune, Source: st.Source, Revision: st.Wanted.Revision, Reason: why})
 		}
 	}
 	return true

@@ -5,7 +5,8 @@ import (
 	"testing"
 
 	"github.com/gitopsd/gitopsd/fixtures/scenario"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/accept"
+	"github.com/gitopsd/gitopsd/reconcile/compat"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -40,15 +41,15 @@ func TestKeepDeployed(t *testing.T) {
 				if s.value == "" {
 					in.Bundle.Stacks = nil
 				}
-				in.Bundle, in.Compared = reconcile.KeepDeployed(w.view(), in.Bundle, s.isFirst), true
-				w.propose(reconcile.Accept(w.view(), in))
+				in.Bundle, in.Compared = compat.KeepDeployed(w.view(), in.Bundle, s.isFirst), true
+				w.propose(accept.Revision(w.view(), in))
 				stack := w.view().Stacks.Ref("shop").Value
 				applied, _ := w.view().Rendered(stack.Applied.Release)
 				hasNotice := slices.ContainsFunc(stack.Wanted.Problems, func(p manifest.Problem) bool { return p.Rule == manifest.RuleKept })
 				if got := applied.Services[0].Main().Env["A"]; got != s.want || hasNotice != (s.want != s.value) {
 					t.Errorf("%s, format %d, step %d: A is %s, want %s; the notice: %t", name, format, i, got, s.want, hasNotice)
 				}
-				if again := reconcile.Accept(w.view(), in); !again.Empty() {
+				if again := accept.Revision(w.view(), in); !again.Empty() {
 					t.Errorf("%s, format %d, step %d does not settle", name, format, i)
 				}
 			}
@@ -68,7 +69,7 @@ func TestCorrectionsOfOtherFormatsKeepNoComposeStack(t *testing.T) {
 			t.Fatal(err)
 		}
 		in.Bundle.Stacks[0].Format = format
-		if got := reconcile.KeepDeployed(w.view(), in.Bundle, true).Stacks[0].Services[0].Main().Env["A"]; got != want {
+		if got := compat.KeepDeployed(w.view(), in.Bundle, true).Stacks[0].Services[0].Main().Env["A"]; got != want {
 			t.Errorf("format %q: A is %s, want %s", format, got, want)
 		}
 	}
@@ -86,7 +87,7 @@ func TestKubernetesStackOfTheLastReleaseIsKept(t *testing.T) {
 		t.Fatal(err)
 	}
 	in.Bundle.Stacks[0].Format = "kubernetes"
-	if got := reconcile.KeepDeployed(w.view(), in.Bundle, true).Stacks[0].Services[0].Main().Env["A"]; got != "old" {
+	if got := compat.KeepDeployed(w.view(), in.Bundle, true).Stacks[0].Services[0].Main().Env["A"]; got != "old" {
 		t.Errorf("A is %s without a commit", got)
 	}
 }
@@ -104,7 +105,7 @@ func TestUpgradeKeepsAStackThatUsesTheCommit(t *testing.T) {
 			t.Fatal(err)
 		}
 		in.Bundle.Found[0].UsesCommit = true
-		if got := reconcile.KeepDeployed(w.view(), in.Bundle, true).Stacks[0].Services[0].Main().Env["A"]; got != want {
+		if got := compat.KeepDeployed(w.view(), in.Bundle, true).Stacks[0].Services[0].Main().Env["A"]; got != want {
 			t.Errorf("commit %s: A is %s, want %s", commit, got, want)
 		}
 	}

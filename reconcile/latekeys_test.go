@@ -3,7 +3,7 @@ package reconcile_test
 import (
 	"testing"
 
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -24,7 +24,7 @@ func TestFormerlyIgnoredKeysWaitForACommit(t *testing.T) {
 			s.Services[0].Main().Restart = &manifest.RestartPolicy{Condition: manifest.RestartNever}
 		},
 	} {
-		render := func(image string) reconcile.Intake {
+		render := func(image string) accept.Intake {
 			in := intake(t, "one", "c1", "shop\n  web "+image)
 			s := &in.Bundle.Stacks[0]
 			s.Networks = []manifest.Network{{Name: "shop_default", Key: "default"}}
@@ -42,7 +42,7 @@ func TestFormerlyIgnoredKeysWaitForACommit(t *testing.T) {
 		for range 2 { // the second time, the notice is that of this version
 			same := render("web:1")
 			use(&same.Bundle.Stacks[0])
-			same.Bundle = reconcile.CarryOver(w.view(), same.Bundle, 0)
+			same.Bundle = accept.CarryOver(w.view(), same.Bundle, 0)
 			if manifest.Hash(&same.Bundle.Stacks[0]) != want {
 				t.Errorf("%s: the upgrade alone changed the stack", notice)
 			}
@@ -53,7 +53,7 @@ func TestFormerlyIgnoredKeysWaitForACommit(t *testing.T) {
 		next := render("web:2")
 		use(&next.Bundle.Stacks[0])
 		want = manifest.Hash(&next.Bundle.Stacks[0])
-		if got := reconcile.CarryOver(w.view(), next.Bundle, 0); manifest.Hash(&got.Stacks[0]) != want {
+		if got := accept.CarryOver(w.view(), next.Bundle, 0); manifest.Hash(&got.Stacks[0]) != want {
 			t.Errorf("%s: the key stayed dormant although tasks are replaced", notice)
 		}
 	}

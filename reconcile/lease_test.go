@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/lease"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -35,8 +35,8 @@ func TestLeases(t *testing.T) {
 		t.Helper()
 		var got []string
 		for _, node := range []string{"n1", "n2"} {
-			for _, id := range reconcile.Leased(s.View(), node) {
-				if reconcile.Leasable(s.View(), node, id) {
+			for _, id := range lease.Leased(s.View(), node) {
+				if lease.Leasable(s.View(), node, id) {
 					got = append(got, node+" "+id)
 				}
 			}
@@ -58,7 +58,7 @@ func TestLeases(t *testing.T) {
 	check("it said that the task is gone")
 	put(7, task(2, "n2", "y", state.DesiredRun), state.Set("shop/web.1.2", state.Report{Node: "n2", Phase: state.PhaseRunning}))
 	check("it is not exclusive")
-	if reconcile.Leasable(s.View(), "n1", "shop/web.1.9") || reconcile.Leasable(s.View(), "n9", "shop/web.1.2") {
+	if lease.Leasable(s.View(), "n1", "shop/web.1.9") || lease.Leasable(s.View(), "n9", "shop/web.1.2") {
 		t.Error("a lease of a task or a node that is not there")
 	}
 }

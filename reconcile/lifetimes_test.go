@@ -9,7 +9,10 @@ import (
 
 	"github.com/gitopsd/gitopsd/fixtures/scenario"
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
+	"github.com/gitopsd/gitopsd/reconcile/gc"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -31,17 +34,17 @@ func (w *world) deployPods(commit, text string, edit func(*manifest.Stack)) (isP
 	source := w.view().Sources.Ref("fleet").Value
 	source.Approved = in.Bundle.Revision.Commit
 	w.put(state.Set("fleet", source))
-	plan, err := reconcile.Preview(w.view(), in, reconcile.Now{Log: w.now})
+	planned, err := reconcile.Preview(w.view(), in, plan.Now{Log: w.now})
 	if err != nil {
 		w.t.Fatal(err)
 	}
-	w.propose(reconcile.Accept(w.view(), in))
+	w.propose(accept.Revision(w.view(), in))
 	w.rest(func(v *state.View) {
 		for _, e := range v.Volumes.All() {
 			isDeleted = isDeleted || e.Value.Removing != nil
 		}
 	})
-	return slices.ContainsFunc(plan.Steps, func(s reconcile.Step) bool { return s.Volume != "" }), isDeleted
+	return slices.ContainsFunc(planned.Steps, func(s plan.Step) bool { return s.Volume != "" }), isDeleted
 }
 
 func TestPruningSparesClaims(t *testing.T) {
@@ -105,7 +108,7 @@ func TestCollectKeepsTheSecretOfARoute(t *testing.T) {
 	w := vipWorld(t, state.Format)
 	w.put(state.Set(name, state.Secret{Name: name, Stack: "shop", Ref: "one"}))
 	w.deployPods("c1", "shop\n  web web:1", func(s *manifest.Stack) { s.Secrets = []manifest.Secret{{Name: name, Ref: "one"}} })
-	if w.propose(reconcile.Collect(w.view())); w.view().Secrets.Ref(name) == nil {
+	if w.propose(gc.Collect(w.view())); w.view().Secrets.Ref(name) == nil {
 		t.Error("a secret of the applied release was deleted")
 	}
 }
@@ -132,7 +135,7 @@ func TestAdviceForAClaimInAnotherStack(t *testing.T) {
 		t.Fatal(err)
 	}
 	in.Bundle.Stacks[0].Services[0].Kind = "Deployment"
-	w.propose(reconcile.Accept(w.view(), in))
+	w.propose(accept.Revision(w.view(), in))
 	waiting := fmt.Sprint(w.awaitedApprovals())
 	if !strings.Contains(waiting, "set `namespace: shop` in the metadata of the claim and its workload") {
 		t.Errorf("the revision waits with %s", waiting)
@@ -154,7 +157,7 @@ func TestPortMovesInPlaceWithoutAGap(t *testing.T) {
 			in.Bundle.Stacks[0].Services[k].Kind = "Deployment"
 			in.Bundle.Stacks[0].Services[k].DNS.Domain = "cluster.local"
 		}
-		w.propose(reconcile.Accept(w.view(), in))
+		w.propose(accept.Revision(w.view(), in))
 		w.rest(func(v *state.View) {
 			published := endpoints.Publish(v, endpoints.Services(v, endpoints.Observer{}), "n1")
 			if len(published) != 1 || len(published[0].Backends) == 0 {

@@ -71,7 +71,7 @@ func (s *serviceRun) reportNewPin(user *machine.Service) {
 	}
 	why := plan.Reasonf(machine.ReasonPinned, "%s stays on %s and no longer fails over, because it uses %s",
 		s.key, s.v.NodeName(node), user.Tie)
-	s.addStep(Step{Action: ActUpdate, Cause: CauseHeal, Service: s.service, Node: node, Reason: why})
+	s.addStep(plan.Step{Action: plan.ActUpdate, Cause: plan.CauseHeal, Service: s.service, Node: node, Reason: why})
 }
 
 // noteSettled lets the later placements of this plan see a new task of a service that uses its host.

@@ -7,6 +7,8 @@ import (
 	"github.com/cockroachdb/datadriven"
 
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/machine"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -26,15 +28,15 @@ func (w *world) runMachineCommand(d *datadriven.TestData, arg func(int) string) 
 			w.disks.Set(arg(0), a.Key, state.Finding(a.Vals[0]))
 		}
 	case "survey":
-		w.propose(reconcile.Plan{Items: new(reconcile.HostSurvey).Next(w.view(), true, w.lookAtHosts)})
-		misplaced := reconcile.Misplaced(w.view())
+		w.propose(plan.Plan{Items: new(machine.Survey).Next(w.view(), true, w.lookAtHosts)})
+		misplaced := machine.Misplaced(w.view())
 		for _, key := range state.Keys(misplaced) {
 			w.say("%s", misplaced[key])
 		}
 	case "drain-impact":
 		w.say("%s", strings.Join(reconcile.DrainImpact(w.view(), arg(0), w.time()), "\n"))
 	case "release":
-		w.put(reconcile.ReleaseMachine(w.view(), arg(0))...)
+		w.put(machine.Release(w.view(), arg(0))...)
 	}
 }
 

@@ -10,9 +10,13 @@ import (
 	"github.com/cockroachdb/datadriven"
 	"pgregory.net/rapid"
 
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/gc"
+	"github.com/gitopsd/gitopsd/reconcile/nodes"
+	"github.com/gitopsd/gitopsd/reconcile/operate"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -20,25 +24,25 @@ import (
 // why, nothing is placed on a node that is gone, and once all are back and told what they run, it is as if nothing had been.
 func TestServicesOutliveNodes(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
-		nodes := rapid.IntRange(2, 6).Draw(rt, "nodes")
-		w := newWorld(t, nodes, 20)
+		nodeCount := rapid.IntRange(2, 6).Draw(rt, "nodes")
+		w := newWorld(t, nodeCount, 20)
 		w.run(t, &datadriven.TestData{Cmd: "commit", CmdArgs: []datadriven.CmdArg{{Key: "c0"}}, Input: shopOf(0)})
 		w.settle(false)
 		data := ""
 		w.outlives(rt, &data)
 		for i := range rapid.IntRange(1, 12).Draw(rt, "events") {
-			id := fmt.Sprintf("n%d", rapid.IntRange(1, nodes).Draw(rt, "node"))
+			id := fmt.Sprintf("n%d", rapid.IntRange(1, nodeCount).Draw(rt, "node"))
 			e, there := w.view().Nodes.Get(id)
 			switch kind := rapid.IntRange(0, 9).Draw(rt, "kind"); {
 			case !there:
 			case kind < 3 && w.away(id):
-				w.sighted(reconcile.Sighting{Node: id, Presence: reconcile.PresenceAlive})
+				w.sighted(nodes.Sighting{Node: id, Presence: nodes.PresenceAlive})
 			case kind < 6:
 				if up := w.up(); len(up) > 1 { // who would decide?
-					w.sighted(reconcile.Sighting{Node: id, Presence: reconcile.PresenceGone, For: time.Minute})
+					w.sighted(nodes.Sighting{Node: id, Presence: nodes.PresenceGone, For: time.Minute})
 				}
 			case kind == 6 && e.Value.Gone != nil:
-				item, _, err := reconcile.ConfirmGone(w.view(), id)
+				item, _, err := operate.ConfirmGone(w.view(), id)
 				if err != nil {
 					rt.Fatal(err)
 				}
@@ -46,7 +50,7 @@ func TestServicesOutliveNodes(t *testing.T) {
 					w.put(item...)
 				}
 			case kind == 7 && len(w.up()) > 1:
-				if item, _, err := reconcile.RemoveNode(w.view(), id, rapid.Bool().Draw(rt, "force"), w.time()); err == nil {
+				if item, _, err := operate.RemoveNode(w.view(), id, rapid.Bool().Draw(rt, "force"), w.time()); err == nil {
 					w.put(item...)
 				}
 			case kind == 8:
@@ -65,13 +69,13 @@ func TestServicesOutliveNodes(t *testing.T) {
 			}
 		}
 		for _, e := range w.view().Nodes.All() {
-			w.sighted(reconcile.Sighting{Node: e.Value.Name, Presence: reconcile.PresenceAlive})
+			w.sighted(nodes.Sighting{Node: e.Value.Name, Presence: nodes.PresenceAlive})
 		}
 		w.settle(false)
 		w.outlives(rt, &data)
-		for _, st := range reconcile.Statuses(w.view()) {
+		for _, st := range status.All(w.view()) {
 			gone := data != "" && !slices.Contains(w.up(), data) // the node that has the data was removed
-			if !st.Ready && !(gone && st.Health == reconcile.Missing) {
+			if !st.Ready && !(gone && st.Health == status.Missing) {
 				rt.Fatalf("all are back: %s %s %v %v", st.Sync, st.Health, st.Outcome, st.Reasons)
 			}
 		}
@@ -96,9 +100,9 @@ func (w *world) up() []string {
 }
 
 // sighted has the leader take in what gossip says of a node, with nothing new of the others.
-func (w *world) sighted(s reconcile.Sighting) {
+func (w *world) sighted(s nodes.Sighting) {
 	w.t.Helper()
-	p, _ := reconcile.Observe(w.view(), []reconcile.Sighting{s}, w.time())
+	p, _ := nodes.Observe(w.view(), []nodes.Sighting{s}, w.time())
 	w.propose(p)
 }
 
@@ -140,7 +144,7 @@ func (w *world) outlives(rt *rapid.T, data *string) {
 	} else if len(db) > 0 && db[0] != *data {
 		rt.Fatalf("db is on %v, its data on %s", db, *data)
 	}
-	st, _ := reconcile.StatusOf(v, "shop")
+	st, _ := status.OfStack(v, "shop")
 	for _, svc := range st.Services {
 		if svc.Ready > len(live[svc.Name]) {
 			rt.Fatalf("%s: %d are ready, and %d run on nodes that are there", svc.Name, svc.Ready, len(live[svc.Name]))
@@ -159,22 +163,22 @@ func (w *world) outlives(rt *rapid.T, data *string) {
 // that went alone.
 func TestManyNodesAreHeld(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
-		nodes := rapid.IntRange(2, 20).Draw(rt, "nodes")
-		w := newWorld(t, nodes, 24)
+		nodeCount := rapid.IntRange(2, 20).Draw(rt, "nodes")
+		w := newWorld(t, nodeCount, 24)
 		went := map[string]time.Time{}
 		for range rapid.IntRange(1, 6).Draw(rt, "rounds") {
 			w.now = w.now.Add(time.Duration(rapid.IntRange(1, 40).Draw(rt, "seconds")) * time.Second)
-			var seen []reconcile.Sighting
-			for _, i := range rapid.SliceOfNDistinct(rapid.IntRange(1, nodes), 1, 4, rapid.ID[int]).Draw(rt, "go") {
+			var seen []nodes.Sighting
+			for _, i := range rapid.SliceOfNDistinct(rapid.IntRange(1, nodeCount), 1, 4, rapid.ID[int]).Draw(rt, "go") {
 				id := fmt.Sprintf("n%d", i)
-				seen = append(seen, reconcile.Sighting{Node: id, Presence: reconcile.PresenceGone, For: time.Second})
+				seen = append(seen, nodes.Sighting{Node: id, Presence: nodes.PresenceGone, For: time.Second})
 				if went[id].IsZero() {
 					went[id] = w.now
 				}
 			}
-			p, wake := reconcile.Observe(w.view(), seen, w.time())
+			p, wake := nodes.Observe(w.view(), seen, w.time())
 			w.propose(p)
-			if again, _ := reconcile.Observe(w.view(), seen, w.time()); !again.Empty() || !wake.IsZero() {
+			if again, _ := nodes.Observe(w.view(), seen, w.time()); !again.Empty() || !wake.IsZero() {
 				rt.Fatalf("seen again, it changes %d nodes; ask again at %s", len(again.Items), wake)
 			}
 			together := 0
@@ -183,15 +187,15 @@ func TestManyNodesAreHeld(t *testing.T) {
 					together++
 				}
 			}
-			many := together >= 2 && together*5 > nodes
+			many := together >= 2 && together*5 > nodeCount
 			for id, at := range went {
 				e, _ := w.view().Nodes.Get(id)
 				switch g := e.Value.Gone; {
 				case g == nil:
 					rt.Fatalf("%s is not gone", id)
 				case at.Equal(w.now) && g.Held != many:
-					rt.Fatalf("%s went with %d of %d within half a minute, held is %v", id, together, nodes, g.Held)
-				case together > 1 && many && slices.ContainsFunc(seen, func(s reconcile.Sighting) bool { return went[s.Node].Equal(w.now) }) && w.now.Before(at.Add(30*time.Second)) && !g.Held:
+					rt.Fatalf("%s went with %d of %d within half a minute, held is %v", id, together, nodeCount, g.Held)
+				case together > 1 && many && slices.ContainsFunc(seen, func(s nodes.Sighting) bool { return went[s.Node].Equal(w.now) }) && w.now.Before(at.Add(30*time.Second)) && !g.Held:
 					rt.Fatalf("%s went %s before many others, and is not held", id, w.now.Sub(at))
 				}
 			}
@@ -207,21 +211,21 @@ func TestCollectForgetsRemovedNodes(t *testing.T) {
 	w.run(t, &datadriven.TestData{Cmd: "commit", CmdArgs: []datadriven.CmdArg{{Key: "c1"}}, Input: "shop prune=off\n  www www:1"})
 	w.settle(false)
 	at, _ := w.view().Tasks.Get("shop/web.1.1")
-	item, _, err := reconcile.RemoveNode(w.view(), at.Value.Node, true, w.time())
+	item, _, err := operate.RemoveNode(w.view(), at.Value.Node, true, w.time())
 	if err != nil {
 		t.Fatal(err)
 	}
 	key := state.VolumeKey(at.Value.Node, "volume", "shop_data")
 	vol, _ := w.view().Volumes.Get(key)
-	vol.Value.Removing = &state.Reason{ID: reconcile.ReasonPruned, Message: "a person said so"}
+	vol.Value.Removing = &state.Reason{ID: plan.ReasonPruned, Message: "a person said so"}
 	w.put(append(item, state.Put(key, vol.Version, vol.Value))...)
 	w.settle(false)
-	w.propose(reconcile.Collect(w.view()))
+	w.propose(gc.Collect(w.view()))
 	if _, there := w.view().Tasks.Get("shop/web.1.1"); there || w.view().Volumes.Len() > 0 {
 		t.Errorf("the task of the removed node is there: %v, and %d volumes", there, w.view().Volumes.Len())
 	}
 	if n, _ := w.view().Networks.Get("shop_default"); n.Value.Subnets[at.Value.Node] != "" {
-		w.propose(reconcile.Collect(w.view()))
+		w.propose(gc.Collect(w.view()))
 		if n, _ = w.view().Networks.Get("shop_default"); n.Value.Subnets[at.Value.Node] != "" {
 			t.Errorf("its subnet is kept: %v", n.Value.Subnets)
 		}
@@ -237,7 +241,7 @@ func TestCollectKeepsFormerSecretsThatAreUsed(t *testing.T) {
 	w.put(state.Set("db", state.Secret{Name: "db", Ref: "newest"}), state.Set("old", with("old")), state.Set("newest", with("newest")),
 		state.Set(state.FormerSecret("db", "old"), state.Secret{Name: "db", Ref: "old"}), state.Set(state.FormerSecret("db", "older"), state.Secret{Name: "db", Ref: "older"}),
 		state.Set("shop/web", state.Service{Target: "newest", Stable: "old"}))
-	w.propose(reconcile.Collect(w.view()))
+	w.propose(gc.Collect(w.view()))
 	var left []string
 	for key := range w.view().Secrets.All() {
 		left = append(left, key)

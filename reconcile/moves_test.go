@@ -10,9 +10,11 @@ import (
 
 	"github.com/gitopsd/gitopsd/fixtures/golden"
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/routes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 )
 
 var updateGolden = flag.Bool("update", false, "rewrite moves_test.golden")
@@ -77,7 +79,7 @@ func (w *world) recordMove(before, after string) string {
 	source, _ := w.view().Sources.Get("apps")
 	source.Value.Approved = in.Bundle.Revision.Commit
 	w.put(state.Set("apps", source.Value))
-	w.propose(reconcile.Accept(w.view(), in))
+	w.propose(accept.Revision(w.view(), in))
 	servers := []string{w.server()}
 	observe := func() {
 		if now := w.server(); now != servers[len(servers)-1] {
@@ -94,7 +96,7 @@ func (w *world) recordMove(before, after string) string {
 	w.settle(false)
 	observe()
 
-	for _, st := range reconcile.Statuses(w.view()) {
+	for _, st := range status.All(w.view()) {
 		if st.Name == "shop" || st.Name == "mall" {
 			w.say("  %s:    %s", st.Name, strings.TrimSpace(fmt.Sprint(st.Outcome.Kind, " ", st.Health, " ", st.Outcome.Reason.ID)))
 		}
@@ -104,7 +106,7 @@ func (w *world) recordMove(before, after string) string {
 }
 
 // readMove reads a revision in which all routes have the same host.
-func (w *world) readMove(text string) reconcile.Intake {
+func (w *world) readMove(text string) accept.Intake {
 	in := w.readRevision("apps", text+otherStacks)
 	for _, stack := range in.Bundle.Stacks {
 		for _, svc := range stack.Services {

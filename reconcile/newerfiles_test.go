@@ -4,47 +4,48 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/accept"
+	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // acceptMounts accepts a revision for which the nodes have the same finding about each change.
-func (w *world) acceptMounts(mounts string, found reconcile.MountFinding) {
+func (w *world) acceptMounts(mounts string, found data.MountFinding) {
 	w.acceptStacks(mountingStack(mounts), found)
 }
 
-func (w *world) acceptStacks(stacks []manifest.Stack, found reconcile.MountFinding) {
+func (w *world) acceptStacks(stacks []manifest.Stack, found data.MountFinding) {
 	in := w.routedIntake("fleet", stacks)
-	in.Mounts = map[reconcile.MountChange]reconcile.MountFinding{}
-	for _, change := range reconcile.MountChanges(w.view(), in.Bundle, []*manifest.Stack{&in.Bundle.Stacks[0]}) {
+	in.Mounts = map[data.MountChange]data.MountFinding{}
+	for _, change := range accept.MountChanges(w.view(), in.Bundle, []*manifest.Stack{&in.Bundle.Stacks[0]}) {
 		in.Mounts[change] = found
 	}
-	w.propose(reconcile.Accept(w.view(), in))
+	w.propose(accept.Revision(w.view(), in))
 }
 
 func TestPathWithNewerFilesWaits(t *testing.T) {
-	copied := reconcile.MountFinding{KeepsFiles: true}
-	stale := reconcile.MountFinding{InUse: "/in/use", NewerFile: "/in/use/notes.db"}
+	copied := data.MountFinding{KeepsFiles: true}
+	stale := data.MountFinding{InUse: "/in/use", NewerFile: "/in/use/notes.db"}
 	const first, second = "bind:/srv/a:/data", "bind:/srv/b:/data"
 	for name, c := range map[string]struct {
 		deployed []string
-		found    reconcile.MountFinding
+		found    data.MountFinding
 		want     string
 	}{
 		"a current copy":   {[]string{first}, copied, ""},
 		"a stale copy":     {[]string{first}, stale, `it uses /in/use, where "notes.db" is newer than the files in /srv/b; stop shop`},
 		"of a volume":      {[]string{"volume:pg:/data"}, stale, "it uses /in/use"},
-		"no copy":          {[]string{"volume:pg:/data"}, reconcile.MountFinding{InUse: "/in/use"}, "the files of /in/use were not found"},
+		"no copy":          {[]string{"volume:pg:/data"}, data.MountFinding{InUse: "/in/use"}, "the files of /in/use were not found"},
 		"back to old data": {[]string{second, first}, stale, "it uses /in/use"},
-		"back to others":   {[]string{second, first}, reconcile.MountFinding{}, ""},
+		"back to others":   {[]string{second, first}, data.MountFinding{}, ""},
 	} {
 		w := vipWorld(t, state.Format)
 		for _, mounts := range c.deployed {
 			w.acceptMounts(mounts, copied)
 			w.rest(func(*state.View) {})
 		}
-		for _, note := range reconcile.Data(w.view(), w.routedIntake("fleet", mountingStack(second)).Bundle) {
+		for _, note := range accept.Data(w.view(), w.routedIntake("fleet", mountingStack(second)).Bundle) {
 			if note.StartsEmpty() {
 				t.Errorf("%s: the plan has not looked at the disk, but says %+v", name, note)
 			}
@@ -63,7 +64,7 @@ func TestCopyWaitsIfItsStackHasAGate(t *testing.T) {
 		w.deployRouted("fleet", mountingStack("bind:/srv/a:/data"))
 		gated := mountingStack("bind:/srv/b:/data")
 		gated[0].Approval = true
-		w.acceptStacks(gated, reconcile.MountFinding{KeepsFiles: true, InUse: inUse})
+		w.acceptStacks(gated, data.MountFinding{KeepsFiles: true, InUse: inUse})
 		e, _ := w.view().Stacks.Get("shop")
 		if wanted := e.Value.Wanted; wanted.IsHeld() != wantsApproval {
 			t.Errorf("with files in %q, the revision is %+v", inUse, wanted)
@@ -77,12 +78,12 @@ func TestCopyGrowsStaleAfterARollback(t *testing.T) {
 		w.deployRouted("fleet", mountingStack("bind:/srv/a:/data"))
 		broken := mountingStack("bind:/srv/b:/data")
 		broken[0].Services[0].Containers[0].Image = "missing:1"
-		w.acceptStacks(broken, reconcile.MountFinding{KeepsFiles: true})
+		w.acceptStacks(broken, data.MountFinding{KeepsFiles: true})
 		w.rest(func(*state.View) {})
 		if e, _ := w.view().Stacks.Get("shop"); e.Value.Outcome.Kind != state.RolledBack {
 			t.Fatalf("the outcome is %+v", e.Value.Outcome)
 		}
-		w.acceptMounts("bind:/srv/b:/data", reconcile.MountFinding{InUse: "/srv/a", NewerFile: newer})
+		w.acceptMounts("bind:/srv/b:/data", data.MountFinding{InUse: "/srv/a", NewerFile: newer})
 		if waiting := w.awaitedApprovals(); len(waiting) > 0 != (newer != "") {
 			t.Errorf("with the newer file %q, the fix waits for %v", newer, waiting)
 		}

@@ -182,7 +182,7 @@ func (s *serviceRun) resolveReturnedTask(slot *rollout.Slot, target *manifest.Se
 	live := liveTasks(slot.Tasks)
 	slices.SortFunc(live, func(a, b rollout.Task) int { return cmp.Compare(a.Gen, b.Gen) })
 	if len(live) < 2 || live[0].Done.IsZero() ||
-		!slices.ContainsFunc(live[1:], func(t rollout.Task) bool { return t.Why.ID == ReasonNodeGone }) {
+		!slices.ContainsFunc(live[1:], func(t rollout.Task) bool { return t.Why.ID == plan.ReasonNodeGone }) {
 		return
 	}
 	original, replacement := live[0], live[len(live)-1]
@@ -220,7 +220,7 @@ func (s *serviceRun) resolveReturnedTask(slot *rollout.Slot, target *manifest.Se
 func (s *serviceRun) stopDuplicates() state.Item {
 	var item state.Item
 	for _, o := range s.loss.duplicates {
-		item = append(item, s.stopTask(o.task.Task, o.task.Version, CauseHeal, state.Reason{ID: ReasonReturned, Message: o.why}))
+		item = append(item, s.stopTask(o.task.Task, o.task.Version, plan.CauseHeal, state.Reason{ID: nodes.ReasonReturned, Message: o.why}))
 	}
 	return item
 }
@@ -270,7 +270,7 @@ func (s *serviceRun) checkDataNode(slot int, here bool, target *manifest.Service
 			Advise("%s", volumes.RecoveryHint(s.v, s.name, target, vol))
 	}
 	why := awaitNodeReason("%s", out).Advise("%s", volumes.RecoveryHint(s.v, s.name, target, vol))
-	forget := "run `gitopsctl volume forget " + state.ShellWord(data.CopyKey(*vol)) + " --force`"
+	forget := "run `gitopsctl volume forget " + manifest.ShellWord(data.CopyKey(*vol)) + " --force`"
 	switch isOwnNode := target.Node == s.v.NodeName(vol.Node); {
 	case isOwnNode && s.node(vol.Node) != nil: // it can start nowhere else
 		return why
@@ -326,8 +326,8 @@ func (s *serviceRun) cleanUpLostTasks() state.Item {
 func (s *serviceRun) abandonTasks(tasks []rollout.Task) (item state.Item) {
 	for _, t := range tasks {
 		if !s.loss.kept[t.ID] {
-			why := plan.Reasonf(ReasonNodeGone, "replaced because it is on %s", nodes.DescribeAbsent(s.v, t.Node))
-			item = append(item, s.stopTask(t.Task, t.Version, CauseHeal, why))
+			why := plan.Reasonf(plan.ReasonNodeGone, "replaced because it is on %s", nodes.DescribeAbsent(s.v, t.Node))
+			item = append(item, s.stopTask(t.Task, t.Version, plan.CauseHeal, why))
 		}
 	}
 	return item
@@ -341,7 +341,7 @@ func (s *serviceRun) replacementReason(slot int, why state.Reason) state.Reason 
 		return why
 	}
 	last := slices.MaxFunc(lost, func(a, b rollout.Task) int { return cmp.Compare(a.Gen, b.Gen) })
-	return plan.Reasonf(ReasonNodeGone, "replaces %s on %s", last.ID, nodes.DescribeAbsent(s.v, last.Node))
+	return plan.Reasonf(plan.ReasonNodeGone, "replaces %s on %s", last.ID, nodes.DescribeAbsent(s.v, last.Node))
 }
 
 // reportAwaitedNodes sets the service's reason to the nodes it waits for. Rollout and placement
@@ -357,7 +357,7 @@ func (s *serviceRun) reportAwaitedNodes(svc *state.Service) {
 			svc.Reason.Message = "no other member is stopped for the update, because " + svc.Reason.Message
 		}
 		if was.ID != svc.Reason.ID || was.Message != svc.Reason.Message { // an older log stores no cause
-			s.addStep(Step{Action: ActRefuse, Service: s.service, Revision: svc.Revision, Reason: svc.Reason})
+			s.addStep(plan.Step{Action: plan.ActRefuse, Service: s.service, Revision: svc.Revision, Reason: svc.Reason})
 		}
 	case rollout.Awaits(was) && svc.Step != state.StepPaused:
 		svc.Reason = state.Reason{}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/data"
@@ -30,28 +29,11 @@ func OneOffID(stack, request string) string {
 	return state.TaskID(stack, "run-"+manifest.Hash(request)[:8], 1, 1)
 }
 
-// EndOneOffs returns the changes that stop and delete the one-off tasks that are over, and whether any exists. The task
-// with the ID ended is over in any case.
-func EndOneOffs(v *state.View, ended string, now time.Time) (items []state.Item, exists bool) {
-	return operate.EndOneOffs(v, ended, now)
-}
-
-// Overrides are what the command line of `gitopsctl run` or `exec` changes in a container.
-type Overrides = operate.Overrides
-
-// OneOffImage is what a node knows about the image of a one-off task.
-type OneOffImage = operate.OneOffImage
-
-// CheckOneOffProcess refuses a command line, with its entrypoint, that would be a second copy of a service on its data.
-func CheckOneOffProcess(v *state.View, t *state.Task, image OneOffImage, line []string) error {
-	return operate.CheckOneOffProcess(v, t, image, line)
-}
-
 // CheckOneOffCommand is [CheckOneOffProcess] for an entrypoint that runs its arguments. own is the service's command.
 func CheckOneOffCommand(v *state.View, t *state.Task, own, command []string) error {
 	report, _ := v.Reports.Get(t.ID)
 	entrypoint := []string{"entrypoint"}
-	return CheckOneOffProcess(v, t, OneOffImage{
+	return operate.CheckOneOffProcess(v, t, operate.OneOffImage{
 		ProcessOf: func(*manifest.Container) (_, _ []string) { return entrypoint, own },
 		Volumes:   report.Value.Volumes[t.Service],
 	}, slices.Concat(entrypoint, command))
@@ -80,7 +62,7 @@ func (o OneOffVersion) DigestIn(v *state.View, stack string) string {
 }
 
 // BeginOneOff is [BeginOneOffAt] for the current target of a service.
-func BeginOneOff(v *state.View, stack, service, request string, now Now) (state.Item, error) {
+func BeginOneOff(v *state.View, stack, service, request string, now plan.Now) (state.Item, error) {
 	var version OneOffVersion
 	e, _ := v.Stacks.Get(stack)
 	if release := v.AppliedRelease(&e.Value); release != nil {
@@ -95,7 +77,7 @@ const oneOffHooksFormat = 14
 
 // BeginOneOffAt returns the change that creates a one-off task beside the first slot of a service. It allocates
 // addresses, so it must be committed in the decision loop.
-func BeginOneOffAt(v *state.View, stack, service, request string, version OneOffVersion, now Now) (state.Item, error) {
+func BeginOneOffAt(v *state.View, stack, service, request string, version OneOffVersion, now plan.Now) (state.Item, error) {
 	e, _ := v.Stacks.Get(stack)
 	key := state.ServiceKey(stack, service)
 	stored := v.Releases.Ref(version.Release)
@@ -132,7 +114,7 @@ func BeginOneOffAt(v *state.View, stack, service, request string, version OneOff
 	if why.ID != "" {
 		return nil, fmt.Errorf("cannot run a command for %s: %s", key, why.Message)
 	}
-	if claim := FindConflict(v, volumes.VolumeRun, "", volumes.OfTask(v, &t, spec)...); claim != nil {
+	if claim := volumes.FindConflict(v, volumes.VolumeRun, "", volumes.OfTask(v, &t, spec)...); claim != nil {
 		return nil, fmt.Errorf("cannot run a command for %s: %s", key, claim)
 	}
 	item := slices.Concat(d.changedNetworks()...)
@@ -163,15 +145,15 @@ func (s *serviceRun) placeOneOff(t *state.Task, target, spec *manifest.Service, 
 	t.Node = cmp.Or(ask.Home, t.Node)
 	switch hasData := len(data.Mounts(s.declarations, spec, nil)) > 0; {
 	case t.Node != "" && s.isNodeAbsent(t.Node):
-		return plan.Reasonf(ReasonNoPlace, "its data is on %s, which is unreachable", s.v.NodeName(t.Node))
+		return plan.Reasonf(plan.ReasonNoPlace, "its data is on %s, which is unreachable", s.v.NodeName(t.Node))
 	case t.Node != "":
 		return state.Reason{}
 	case target.IsGlobal() && hasData && s.v.Nodes.Len() > 1:
-		return plan.Reasonf(ReasonNoPlace, "each node has its own data, and no task shows which to use")
+		return plan.Reasonf(plan.ReasonNoPlace, "each node has its own data, and no task shows which to use")
 	}
 	place := s.board().Place(ask)
 	if t.Node = place.Node; t.Node == "" {
-		return state.Reason{ID: ReasonNoPlace, Message: place.Refusal}
+		return state.Reason{ID: plan.ReasonNoPlace, Message: place.Refusal}
 	}
 	return state.Reason{}
 }

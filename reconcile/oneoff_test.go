@@ -6,6 +6,8 @@ import (
 	"github.com/cockroachdb/datadriven"
 
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/operate"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 )
 
 func (w *world) oneOff(d *datadriven.TestData) {
@@ -18,7 +20,7 @@ func (w *world) oneOff(d *datadriven.TestData) {
 		w.word(nil, "allowed", reconcile.CheckOneOffCommand(w.view(), &task.Value, []string{"server", "--port"}, command.Vals))
 	case d.HasArg("end"):
 		for range 3 { // stop it, delete it, and release its hold
-			items, _ := reconcile.EndOneOffs(w.view(), id, w.now)
+			items, _ := operate.EndOneOffs(w.view(), id, w.now)
 			for _, item := range items {
 				w.put(item...)
 			}
@@ -29,7 +31,7 @@ func (w *world) oneOff(d *datadriven.TestData) {
 		w.word(item, "created "+id, err)
 	}
 	for key, e := range w.view().Volumes.All() {
-		if claim := reconcile.FindConflict(w.view(), reconcile.VolumeMove, "", e.Value); claim != nil {
+		if claim := volumes.FindConflict(w.view(), volumes.VolumeMove, "", e.Value); claim != nil {
 			w.say("%s is claimed by %s", key, claim.ID)
 		}
 	}

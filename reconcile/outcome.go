@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/answers"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/images"
@@ -92,7 +93,7 @@ func (s *stackRun) isRecovering(name string, svc *state.Service) bool {
 			end = plan.Later(end, t.Since.Add(s.v.ServiceSpec(svc.Target).Update.Monitor.Std()))
 		}
 	}
-	if !s.now.Log.Before(end) || !end.Before(s.next.Outcome.Started.Add(AnswerWatch)) {
+	if !s.now.Log.Before(end) || !end.Before(s.next.Outcome.Started.Add(answers.AnswerWatch)) {
 		return false
 	}
 	s.plan.WakeAt(s.name, end)
@@ -187,12 +188,12 @@ func (s *stackRun) hasResumed() bool {
 	case why.ID == plan.ReasonTied:
 		return s.tie.Culprit == ""
 	default:
-		return why.ID == ReasonPolicy || why.ID == rollout.ReasonAway
+		return why.ID == rollout.ReasonPolicy || why.ID == rollout.ReasonAway
 	}
 }
 
 func isRetriedByNode(why state.Reason) bool {
-	return rollout.IsRefusal(why) || state.TraitsOf(why.ID).Fault == state.FaultOutside
+	return rollout.IsRefusal(why) || catalog.Lookup(why.ID).Fault == catalog.FaultOutside
 }
 
 // isReasonOutdated reports whether an outcome that keeps its kind should get the current reason.
@@ -269,20 +270,20 @@ func (s *stackRun) finish(r deployment.Result) {
 	}
 	why := ended.Reason
 	if ended.Kind == state.Deployed {
-		why = state.Reason{ID: ReasonDone, Message: "every service is healthy"}
+		why = state.Reason{ID: plan.ReasonDone, Message: "every service is healthy"}
 	}
-	s.addStep(Step{
-		Action:   ActFinish,
-		Cause:    CauseRevision,
+	s.addStep(plan.Step{
+		Action:   plan.ActFinish,
+		Cause:    plan.CauseRevision,
 		Revision: ended.Revision,
-		Reason:   plan.PassOn(cmp.Or(why.ID, ReasonRolledBack), string(ended.Kind)+": ", why),
+		Reason:   plan.PassOn(cmp.Or(why.ID, plan.ReasonRolledBack), string(ended.Kind)+": ", why),
 	})
 }
 
 // explainUnanswered adds the next step to the reason of a revision that stalls because clients get no answers.
 func (s *stackRun) explainUnanswered(routes *answers.Result, rolledBack *state.Service) state.Reason {
 	why := routes.Failure
-	if why.ID != ReasonRouteErrors {
+	if why.ID != plan.ReasonRouteErrors {
 		return why
 	}
 	kept := deployment.StillNew(s.v, &s.next)

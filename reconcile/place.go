@@ -94,7 +94,7 @@ func isPausedForPlacement(svc *state.Service) bool {
 
 // refusalReason explains a placement that has found no node.
 func (d *decision) refusalReason(place schedule.Placement) state.Reason {
-	why := state.Reason{ID: ReasonNoPlace, Message: place.Refusal}
+	why := state.Reason{ID: plan.ReasonNoPlace, Message: place.Refusal}
 	if place.OverQuota && d.v.Format >= state.CausesFormat {
 		why.Cause.Code = state.CauseQuota
 	}
@@ -118,7 +118,7 @@ func (s *serviceRun) recordUnplaced(svc *state.Service, slot int, why state.Reas
 		return
 	}
 	svc.Reason = why
-	s.addStep(Step{Action: ActRefuse, Service: s.service, Revision: svc.Revision, Reason: why})
+	s.addStep(plan.Step{Action: plan.ActRefuse, Service: s.service, Revision: svc.Revision, Reason: why})
 }
 
 // checkPlacementDeadline handles a rollout that is still unplaced at its deadline. It rolls back if
@@ -213,15 +213,15 @@ func (s *serviceRun) inactiveHome(ask schedule.Ask, slot int) state.Reason {
 		return state.Reason{}
 	}
 	if home := s.homeVolume(ask.Spec, slot); home != nil && home.Kind == volumes.WrittenKind {
-		return plan.PassOn(ReasonNoPlace, state.SlotKey(s.key, slot)+" cannot run: ",
+		return plan.PassOn(plan.ReasonNoPlace, state.SlotKey(s.key, slot)+" cannot run: ",
 			explainWrittenHome(home, s.v.NodeName(ask.Home)+", which is "+status))
 	}
 	if user := s.hostUser(ask.Spec); s.homeVolume(ask.Spec, slot) == nil && user.IsAny() {
-		return plan.PassOn(ReasonNoPlace, state.SlotKey(s.key, slot)+" cannot run: ",
-			user.ExplainPin(ReasonNoPlace, s.v.NodeName(ask.Home)+", which is "+status).
+		return plan.PassOn(plan.ReasonNoPlace, state.SlotKey(s.key, slot)+" cannot run: ",
+			user.ExplainPin(plan.ReasonNoPlace, s.v.NodeName(ask.Home)+", which is "+status).
 				Advise("run `gitopsctl node resume %s`", s.v.NodeName(ask.Home)))
 	}
-	why := plan.Reasonf(ReasonNoPlace, "%s cannot run: its volume is on %s, which is %s",
+	why := plan.Reasonf(plan.ReasonNoPlace, "%s cannot run: its volume is on %s, which is %s",
 		state.SlotKey(s.key, slot), s.v.NodeName(ask.Home), status).
 		Advise("run `gitopsctl node resume %s`", s.v.NodeName(ask.Home))
 	if hint := volumes.RelocationHint(s.v, s.name, ask.Spec, ask.Home, slot); hint != "" {

@@ -224,12 +224,12 @@ func (s *serviceRun) evict(task string, target *manifest.Service, room []evictio
 	var item state.Item
 	for _, r := range room {
 		rank, _ := s.rankOf(r.task.Stack, r.task.Service)
-		why := plan.Reasonf(ReasonPreempted, "preempted on %s by %s (priority %d); %s has priority %d",
+		why := plan.Reasonf(plan.ReasonPreempted, "preempted on %s by %s (priority %d); %s has priority %d",
 			s.v.NodeName(r.task.Node), task, s.priority(target), r.Service, rank)
 		if r.violatedPolicy != "" {
 			why.Message += fmt.Sprintf(". This violates the update policy of %s, which %s", r.Service, r.violatedPolicy)
 		}
-		item = append(item, s.stopTask(r.task, r.version, CauseHeal, why))
+		item = append(item, s.stopTask(r.task, r.version, plan.CauseHeal, why))
 		s.preempted[r.Service] = true
 		s.simulateStop(r.task)
 		s.markEvicted(r)

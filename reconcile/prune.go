@@ -42,7 +42,7 @@ func (s *stackRun) prune() (hasBegun bool) {
 			continue
 		}
 		hasBegun = hasBegun || !e.Value.Removing || s.hasRunningTask(key)
-		s.removeService(name, plan.Reasonf(ReasonPruned, "removed from Git in %s", s.next.Applied.Revision))
+		s.removeService(name, plan.Reasonf(plan.ReasonPruned, "removed from Git in %s", s.next.Applied.Revision))
 	}
 	return hasBegun
 }
@@ -86,7 +86,7 @@ func (s *stackRun) removeService(name string, why state.Reason) bool {
 			next := t.Value
 			next.Desired, next.StopWhy = state.DesiredStop, why
 			item = append(item, state.Put(id, t.Version, next))
-			s.addStep(Step{Action: ActStop, Cause: CausePrune, Service: name, Task: id, Node: next.Node, Reason: why})
+			s.addStep(plan.Step{Action: plan.ActStop, Cause: plan.CausePrune, Service: name, Task: id, Node: next.Node, Reason: why})
 		default:
 			left++
 		}
@@ -98,7 +98,7 @@ func (s *stackRun) removeService(name string, why state.Reason) bool {
 			s.retired = e.Value.Gen
 			item = append(item, state.Set(state.RetiredKey, state.Retired{Gen: s.retired}))
 		}
-		s.addStep(Step{Action: ActRemove, Cause: CausePrune, Service: name, Reason: why})
+		s.addStep(plan.Step{Action: plan.ActRemove, Cause: plan.CausePrune, Service: name, Reason: why})
 		if !s.entry.Value.Removing {
 			item = append(item, s.releaseServiceVolumes(name, why)...)
 		}
@@ -151,7 +151,7 @@ func (s *stackRun) hasRunningTask(key string) bool {
 
 // removeStack removes a stack's services, then its networks and secrets, and releases its volumes.
 func (s *stackRun) removeStack() {
-	why := state.Reason{ID: ReasonPruned, Message: "no longer in its source"}
+	why := state.Reason{ID: plan.ReasonPruned, Message: "no longer in its source"}
 	left := false
 	hadServices := false
 	needed := s.dependenciesInUse()
@@ -175,7 +175,7 @@ func (s *stackRun) removeStack() {
 	if s.v.Format >= state.CausesFormat && volumes.HasVolumes(s.v, s.name) {
 		item = append(item, state.FormerOwners.Set(s.name, s.entry.Value.Source))
 	}
-	s.addStep(Step{Action: ActRemove, Cause: CausePrune, Reason: why})
+	s.addStep(plan.Step{Action: plan.ActRemove, Cause: plan.CausePrune, Reason: why})
 	rel := lookup.Applied(s.v, s.name)
 	s.plan.Items = append(s.plan.Items,
 		append(item, s.releaseVolumes("", *rel, s.entry.Value.WithVolumes, why)...))

@@ -65,7 +65,7 @@ func (e *projectedBoard) count(ix *Index, v *state.View, slot string, by int) {
 		if spec := ix.spec(t.Value.Spec); spec != nil && t.Value.Desired != state.DesiredStop &&
 			(newest.spec == nil || t.Value.Gen >= newest.gen) {
 			newest = slotPosition{t.Value.Node, t.Value.Key(), t.Value.Gen, spec}
-			moved = t.Value.Why.ID == ReasonRebalanced
+			moved = t.Value.Why.ID == plan.ReasonRebalanced
 		}
 	}
 	if moved && tasks > 1 {
@@ -140,7 +140,7 @@ func (s *serviceRun) rebalance(svc *state.Service, target *manifest.Service, slo
 		if !s.mayLeaveFor(target, slot.Number, to) {
 			continue
 		}
-		why := plan.Reasonf(ReasonRebalanced, "replaces %s: moving to %s from %s spreads the tasks more evenly",
+		why := plan.Reasonf(plan.ReasonRebalanced, "replaces %s: moving to %s from %s spreads the tasks more evenly",
 			t.ID, s.v.NodeName(to), s.v.NodeName(t.Node))
 		if item, none := s.assignTask(svc, target, rollout.Move{
 			Verb:  rollout.Make,

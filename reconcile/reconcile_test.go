@@ -15,9 +15,22 @@ import (
 
 	"github.com/gitopsd/gitopsd/fixtures/scenario"
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/autoscale"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
+	"github.com/gitopsd/gitopsd/reconcile/data"
+	"github.com/gitopsd/gitopsd/reconcile/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/forecast"
+	"github.com/gitopsd/gitopsd/reconcile/gc"
+	"github.com/gitopsd/gitopsd/reconcile/nodes"
+	"github.com/gitopsd/gitopsd/reconcile/operate"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
+	"github.com/gitopsd/gitopsd/reconcile/scaling"
+	"github.com/gitopsd/gitopsd/reconcile/sites"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/cron"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -89,10 +102,10 @@ func TestReconcile(t *testing.T) {
 			if text, _ := os.ReadFile(path); format < state.MachinesFormat && strings.Contains(string(text), "# Needs log format 11.") {
 				continue
 			}
-			w := &world{t: t, state: state.New(), now: time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC), last: map[string]reconcile.Intake{}}
+			w := &world{t: t, state: state.New(), now: time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC), last: map[string]accept.Intake{}}
 			w.format = format
 			if text, _ := os.ReadFile(path); regexp.MustCompile(`\nerrors |env\.CALLS`).Match(text) {
-				w.checker = &reconcile.SiteChecker{}
+				w.checker = &sites.Checker{}
 			}
 			w.defersIndexCheck = os.Getenv("INDEX_SOAK") == ""
 			datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
@@ -119,8 +132,8 @@ type world struct {
 	tags   map[string]string // digests of tags that have moved
 	entry  uint64
 	index  reconcile.Index
-	last   map[string]reconcile.Intake // by source
-	from   string                      // source of the last commit
+	last   map[string]accept.Intake // by source
+	from   string                   // source of the last commit
 	out    strings.Builder
 
 	defersIndexCheck bool // see checkIndex
@@ -133,9 +146,9 @@ type world struct {
 	unready string            // a task
 	crashes string            // a service, whatever its image
 
-	checker   *reconcile.SiteChecker      // nil unless sites are requested
+	checker   *sites.Checker              // nil unless sites are requested
 	answers   map[string]state.SiteAnswer // by service; see answerOf
-	onRequest func(id string, task state.Task, mode reconcile.SiteMode)
+	onRequest func(id string, task state.Task, mode sites.Mode)
 
 	badLeases map[uint64]bool   // by log index
 	renewed   map[string]uint64 // see state.Report.Credentials, by task
@@ -145,8 +158,8 @@ type world struct {
 
 func (w *world) view() *state.View { return w.state.View() }
 
-func (w *world) time() reconcile.Now {
-	return reconcile.Now{Log: w.now, Wall: w.now.Add(w.skew), Led: w.led, Calendar: &calendar}
+func (w *world) time() plan.Now {
+	return plan.Now{Log: w.now, Wall: w.now.Add(w.skew), Led: w.led, Calendar: &calendar}
 }
 
 var calendar cron.Calendar
@@ -182,11 +195,11 @@ func (w *world) apply(c state.Command) {
 }
 
 // propose puts a plan into the log.
-func (w *world) propose(p reconcile.Plan) {
+func (w *world) propose(p plan.Plan) {
 	for _, s := range p.Steps {
-		isDelay := slices.Contains([]reconcile.Action{reconcile.ActWait, reconcile.ActBlock, reconcile.ActFail}, s.Action)
-		isFailure := s.Action == reconcile.ActFinish && s.Service == "" && s.Reason.ID != reconcile.ReasonDone
-		if (isDelay || isFailure) && state.TraitsOf(s.Reason.ID).EndedBy == "" {
+		isDelay := slices.Contains([]plan.Action{plan.ActWait, plan.ActBlock, plan.ActFail}, s.Action)
+		isFailure := s.Action == plan.ActFinish && s.Service == "" && s.Reason.ID != plan.ReasonDone
+		if (isDelay || isFailure) && catalog.Lookup(s.Reason.ID).EndedBy == "" {
 			w.t.Errorf("reason %q delays or fails a deployment; give its row in reconcile/catalog a Fault and an EndedBy", s.Reason.ID)
 		}
 	}
@@ -266,10 +279,10 @@ func (w *world) run(t *testing.T, d *datadriven.TestData) string {
 	case "elect":
 		w.led, w.memory = w.now, nil
 	case "confirm":
-		item, message, err := reconcile.ConfirmGone(w.view(), arg(0))
+		item, message, err := operate.ConfirmGone(w.view(), arg(0))
 		w.word(item, message, err)
 	case "remove":
-		item, message, err := reconcile.RemoveNode(w.view(), arg(0), d.HasArg("force"), w.time())
+		item, message, err := operate.RemoveNode(w.view(), arg(0), d.HasArg("force"), w.time())
 		w.word(item, message, err)
 	case "source":
 		w.put(state.Put(arg(0), 0, state.Source{Name: arg(0), URL: "/srv/" + arg(0), Yes: d.HasArg("yes")}))
@@ -279,7 +292,7 @@ func (w *world) run(t *testing.T, d *datadriven.TestData) string {
 		in := w.last[w.from]
 		runsOn(&in, d.CmdArgs)
 		if stack := text("warn"); stack != "" {
-			in.Reviews = map[string]reconcile.Review{stack: {Findings: []manifest.Problem{{Severity: manifest.Warn, Message: "its image runs as root"}}}}
+			in.Reviews = map[string]accept.Review{stack: {Findings: []manifest.Problem{{Severity: manifest.Warn, Message: "its image runs as root"}}}}
 		}
 		w.accept(in)
 	case "approve":
@@ -293,23 +306,23 @@ func (w *world) run(t *testing.T, d *datadriven.TestData) string {
 	case "suspend", "resume", "pin":
 		e, _ := w.view().Stacks.Get(arg(0))
 		e.Value.Suspended = nil
-		why := &state.Reason{ID: reconcile.ReasonSuspended, Message: "suspended: by alice"}
+		why := &state.Reason{ID: plan.ReasonSuspended, Message: "suspended: by alice"}
 		if d.Cmd == "suspend" {
 			e.Value.Suspended = why
 		} else if d.Cmd == "pin" { // to the last one, or to that of a commit
 			o := e.Value.History[max(0, slices.IndexFunc(e.Value.History, func(o state.Outcome) bool { return arg(1) != "" && strings.HasPrefix(o.Revision.Commit, arg(1)) }))]
-			reconcile.Follow(&e.Value, state.Applied{Revision: o.Revision, Release: o.Release}, w.now)
-			e.Value.Pinned = &state.Reason{ID: reconcile.ReasonPinned, Message: fmt.Sprintf("rolled back to %s: by alice", o.Revision)}
+			deployment.Follow(&e.Value, state.Applied{Revision: o.Revision, Release: o.Release}, w.now)
+			e.Value.Pinned = &state.Reason{ID: plan.ReasonPinned, Message: fmt.Sprintf("rolled back to %s: by alice", o.Revision)}
 		}
 		w.put(state.Put(arg(0), e.Version, e.Value))
 	case "ban":
 		e, _ := w.view().Stacks.Get(arg(0))
-		e.Value.Banned = &state.Reason{ID: reconcile.ReasonPolicy, Message: "policy denies it today"}
+		e.Value.Banned = &state.Reason{ID: rollout.ReasonPolicy, Message: "policy denies it today"}
 		w.put(state.Put(arg(0), e.Version, e.Value))
 	case "back":
 		e, _ := w.view().Stacks.Get(arg(0))
 		o := e.Value.History[0]
-		steps, err := reconcile.Back(w.view(), arg(0), state.Applied{Revision: o.Revision, Release: o.Release}, w.time())
+		steps, err := forecast.Back(w.view(), arg(0), state.Applied{Revision: o.Revision, Release: o.Release}, w.time())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -318,7 +331,7 @@ func (w *world) run(t *testing.T, d *datadriven.TestData) string {
 		}
 	case "unpin":
 		e, _ := w.view().Stacks.Get(arg(0))
-		item := reconcile.Unpin(w.view(), &e.Value)
+		item := operate.Unpin(w.view(), &e.Value)
 		w.put(append(item, state.Put(arg(0), e.Version, e.Value))...)
 	case "promote":
 		e, _ := w.view().Services.Get(arg(0))
@@ -337,20 +350,20 @@ func (w *world) run(t *testing.T, d *datadriven.TestData) string {
 		w.put(state.Put(arg(0), e.Version, next))
 	case "abort":
 		stack, service, _ := strings.Cut(arg(0), "/")
-		item := reconcile.Abort(w.view(), stack, service, state.Reason{ID: rollout.ReasonAborted, Message: "aborted: by ann"}, w.now)
+		item := operate.Abort(w.view(), stack, service, state.Reason{ID: rollout.ReasonAborted, Message: "aborted: by ann"}, w.now)
 		if len(item) == 0 {
 			return "there is nothing to abort\n"
 		}
 		w.put(item...)
 	case "retry":
 		stack, service, _ := strings.Cut(arg(0), "/")
-		r, err := reconcile.Retry(w.view(), reconcile.RetryRequest{Stack: stack, Service: service, ID: "op/1"}, w.now)
+		r, err := operate.Retry(w.view(), operate.RetryRequest{Stack: stack, Service: service, ID: "op/1"}, w.now)
 		w.word(r.Changes, r.Message, err)
 	case "one-off":
 		w.oneOff(d)
 	case "run":
 		stack, service, _ := strings.Cut(arg(0), "/")
-		item, message, err := reconcile.RunJob(w.view(), stack, service, "op/1", state.Reason{ID: "person", Message: "by ann"}, w.now)
+		item, message, err := operate.RunJob(w.view(), stack, service, "op/1", state.Reason{ID: "person", Message: "by ann"}, w.now)
 		w.word(item, message, err)
 	case "restart":
 		e, _ := w.view().Services.Get(arg(0))
@@ -436,10 +449,10 @@ func (w *world) run(t *testing.T, d *datadriven.TestData) string {
 	case "image-volume":
 		e, _ := w.view().Tasks.Get(arg(0))
 		t := e.Value
-		vol := state.Volume{Name: reconcile.SlotVolumes(t.Stack, t.Service, t.Slot) + arg(1), Kind: manifest.MountAnonymous, Stack: t.Stack, Service: t.Service, Slot: t.Slot, Node: t.Node, Own: true}
+		vol := state.Volume{Name: data.SlotVolumes(t.Stack, t.Service, t.Slot) + arg(1), Kind: manifest.MountAnonymous, Stack: t.Stack, Service: t.Service, Slot: t.Slot, Node: t.Node, Own: true}
 		w.put(state.Set(state.VolumeKey(vol.Node, vol.Kind, vol.Name), vol))
 	case "users":
-		services, tasks := reconcile.VolumeUsers(w.view(), arg(0))
+		services, tasks := volumes.Users(w.view(), arg(0))
 		w.say("services %v, tasks %v", services, tasks)
 	case "ports":
 		for key, e := range w.view().Services.All() {
@@ -451,7 +464,7 @@ func (w *world) run(t *testing.T, d *datadriven.TestData) string {
 			w.say("%s %s", o.Revision, outcome(o))
 		}
 	case "collect":
-		p := reconcile.Collect(w.view())
+		p := gc.Collect(w.view())
 		for _, item := range p.Items {
 			for _, c := range item {
 				switch {
@@ -480,7 +493,7 @@ func (w *world) run(t *testing.T, d *datadriven.TestData) string {
 // seen has the leader take in what gossip says of nodes.
 func (w *world) seen(d *datadriven.TestData) {
 	w.t.Helper()
-	var seen []reconcile.Sighting
+	var seen []nodes.Sighting
 	spans := map[string]time.Duration{"for": time.Hour, "unreached": 0}
 	for _, a := range d.CmdArgs {
 		if _, is := spans[a.Key]; is {
@@ -490,24 +503,24 @@ func (w *world) seen(d *datadriven.TestData) {
 			}
 			continue
 		}
-		s := reconcile.Sighting{Node: a.Key}
+		s := nodes.Sighting{Node: a.Key}
 		what, incarnation, ok := strings.Cut(a.Vals[0], "@")
 		if ok {
 			fmt.Sscan(incarnation, &s.Incarnation)
 		}
-		s.Presence = reconcile.Presence(what)
+		s.Presence = nodes.Presence(what)
 		seen = append(seen, s)
 	}
 	for i := range seen {
 		seen[i].For, seen[i].Unreached = spans["for"], spans["unreached"]
 	}
-	p, wake := reconcile.Observe(w.view(), seen, w.time())
+	p, wake := nodes.Observe(w.view(), seen, w.time())
 	w.steps(p)
 	if !wake.IsZero() {
 		w.say("ask again in %s", wake.Sub(w.now))
 	}
 	w.propose(p)
-	if again, _ := reconcile.Observe(w.view(), seen, w.time()); !again.Empty() {
+	if again, _ := nodes.Observe(w.view(), seen, w.time()); !again.Empty() {
 		w.say("BUG: seen again, it changes %d nodes more", len(again.Items))
 	}
 }
@@ -519,7 +532,7 @@ func (w *world) load(key, measured string) {
 	if _, err := fmt.Sscan(measured, &sample.Sum); err != nil {
 		sample.Trouble = measured
 	}
-	p, memory := reconcile.Scale(w.view(), key, []autoscale.Sample{sample}, w.memory[key], w.time())
+	p, memory := scaling.Scale(w.view(), key, []autoscale.Sample{sample}, w.memory[key], w.time())
 	if w.memory == nil {
 		w.memory = map[string]autoscale.Memory{}
 	}
@@ -573,7 +586,7 @@ func (w *world) image(spec string) string {
 	return e.Value.Service.Main().Image
 }
 
-func (w *world) intake(d *datadriven.TestData) reconcile.Intake {
+func (w *world) intake(d *datadriven.TestData) accept.Intake {
 	w.t.Helper()
 	source := ""
 	for name := range w.view().Sources.All() {
@@ -623,7 +636,7 @@ func (w *world) intake(d *datadriven.TestData) reconcile.Intake {
 	}
 	runsOn(&in, d.CmdArgs)
 	addRoutes(&in, d.CmdArgs)
-	for _, r := range []reconcile.Relation{reconcile.RelationRewind, reconcile.RelationDiverged, reconcile.RelationUnknown} {
+	for _, r := range []accept.Relation{accept.RelationRewind, accept.RelationDiverged, accept.RelationUnknown} {
 		if d.HasArg(string(r)) {
 			in.Relation = r
 		}
@@ -632,7 +645,7 @@ func (w *world) intake(d *datadriven.TestData) reconcile.Intake {
 		d.ScanArgs(w.t, "format", &in.Format)
 	}
 	if d.HasArg("unsigned") {
-		in.Unsigned = &state.Reason{ID: reconcile.ReasonUnsigned, Message: "the commit has no signature of an allowed signer"}
+		in.Unsigned = &state.Reason{ID: accept.ReasonUnsigned, Message: "the commit has no signature of an allowed signer"}
 	}
 	if d.HasArg("unreadable") {
 		in.Bundle.Problems = []manifest.Problem{{Severity: manifest.Error, Rule: "settings-key", File: "gitops.yaml", Line: 3, Message: "stakcs is not a key here"}}
@@ -645,14 +658,14 @@ func (w *world) intake(d *datadriven.TestData) reconcile.Intake {
 	if d.HasArg("frozen") {
 		var stack string
 		d.ScanArgs(w.t, "frozen", &stack)
-		in.Reviews[stack] = reconcile.Review{Deny: true, Policy: "p2",
+		in.Reviews[stack] = accept.Review{Deny: true, Policy: "p2",
 			Findings: []manifest.Problem{{Severity: manifest.Error, Rule: "custom/freeze", Stack: stack, Message: "nothing changes on Fridays"}}}
 	}
 	return in
 }
 
 // runsOn sets what registries said of the images of services.
-func runsOn(in *reconcile.Intake, args []datadriven.CmdArg) {
+func runsOn(in *accept.Intake, args []datadriven.CmdArg) {
 	for _, a := range args {
 		for i := range in.Bundle.Stacks {
 			if st := &in.Bundle.Stacks[i]; a.Key == "runs" && st.Service(a.Vals[0]) != nil {
@@ -721,18 +734,18 @@ func (w *world) commit(d *datadriven.TestData) {
 }
 
 // accept judges a revision, and once more: that may change nothing.
-func (w *world) accept(in reconcile.Intake) {
+func (w *world) accept(in accept.Intake) {
 	w.t.Helper()
-	p := reconcile.Accept(w.view(), in)
+	p := accept.Revision(w.view(), in)
 	w.steps(p)
 	w.propose(p)
-	if again := reconcile.Accept(w.view(), in); !again.Empty() {
+	if again := accept.Revision(w.view(), in); !again.Empty() {
 		w.say("BUG: judged again, it changes %d objects more", len(again.Items))
 	}
 }
 
 // decide asks for a plan, and for the same one again: of the view alone, and of an index that came here from the first one.
-func (w *world) decide() reconcile.Plan {
+func (w *world) decide() plan.Plan {
 	w.t.Helper()
 	p := reconcile.Decide(w.view(), w.time())
 	w.index.Advance(w.view())
@@ -746,11 +759,11 @@ func (w *world) decide() reconcile.Plan {
 }
 
 // samePlan says whether two plans are the same to the byte.
-func samePlan(a, b reconcile.Plan) bool {
+func samePlan(a, b plan.Plan) bool {
 	return manifest.Hash(a) == manifest.Hash(b) && manifest.Hash(a.Items) == manifest.Hash(b.Items) && manifest.Hash(a.Wakes) == manifest.Hash(b.Wakes)
 }
 
-func (w *world) steps(p reconcile.Plan) {
+func (w *world) steps(p plan.Plan) {
 	if p.Empty() {
 		w.say("nothing")
 	}
@@ -759,12 +772,12 @@ func (w *world) steps(p reconcile.Plan) {
 	}
 }
 
-func line(s reconcile.Step) string {
+func line(s plan.Step) string {
 	what := s.Stack
 	switch {
 	case s.Volume != "":
 		what = "volume " + s.Volume
-	case s.Action == reconcile.ActGone, s.Action == reconcile.ActReturn, s.Action == reconcile.ActStuck:
+	case s.Action == plan.ActGone, s.Action == plan.ActReturn, s.Action == plan.ActStuck:
 		return fmt.Sprintf("%-8s %s: %s [%s]", s.Action, s.Node, s.Reason.Message, s.Reason.ID)
 	case s.Task != "":
 		what = s.Task
@@ -774,7 +787,7 @@ func line(s reconcile.Step) string {
 		what = "source " + s.Source
 	}
 	out := fmt.Sprintf("%-8s %s", s.Action, what)
-	if s.Node != "" && s.Action != reconcile.ActStop {
+	if s.Node != "" && s.Action != plan.ActStop {
 		out += " on " + s.Node
 	}
 	if s.Reason.ID != "" || s.Reason.Message != "" {
@@ -925,7 +938,7 @@ func (w *world) preview(d *datadriven.TestData) {
 	for _, s := range p.Steps {
 		w.say("%s", line(s))
 	}
-	for _, n := range reconcile.Data(w.view(), in.Bundle) {
+	for _, n := range accept.Data(w.view(), in.Bundle) {
 		w.say("data     %s: %s %s %s", n.Stack, n.Kind, n.Name, n.Message)
 	}
 	if w.view().Hash() != before {
@@ -937,7 +950,7 @@ func (w *world) preview(d *datadriven.TestData) {
 }
 
 func (w *world) status(stack string) {
-	for _, st := range reconcile.Statuses(w.view()) {
+	for _, st := range status.All(w.view()) {
 		w.checkAdvice(st)
 		if stack != "" && st.Name != stack {
 			continue
@@ -991,7 +1004,7 @@ func (w *world) checkIndexIfDue(when string) {
 }
 
 // checkAdvice fails the test if a reason has lost its next step on the way to the status.
-func (w *world) checkAdvice(st reconcile.StackStatus) {
+func (w *world) checkAdvice(st status.StackStatus) {
 	w.t.Helper()
 	if w.view().Format < state.Format {
 		return

@@ -2,7 +2,6 @@ package reconcile
 
 import (
 	"slices"
-	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/images"
@@ -14,16 +13,6 @@ import (
 )
 
 // This file keeps a service from a new digest of its tag until the jobs that it awaits have run with it.
-
-// JobsBefore maps each service that gets one of the digests only after its jobs to those that will run again.
-func JobsBefore(v *state.View, stack string, refs []ImageRef, now time.Time) map[string][]string {
-	return images.JobsBefore(v, stack, refs, now)
-}
-
-// BaseImageRefs lists the tags that the images of a service, or of the whole stack if service is empty, were built on.
-func BaseImageRefs(v *state.View, stack, service string) []ImageRef {
-	return images.BaseRefs(v, stack, service)
-}
 
 // advanceRefreshes starts those jobs, or the services that have waited for them. It reports whether it did, which leaves
 // the services to the next plan.

@@ -4,8 +4,11 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/images"
+	"github.com/gitopsd/gitopsd/reconcile/operate"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 )
 
 const movingShop = "shop\n  web ends:main replicas=2 order=start-first\n  worker ends:main"
@@ -16,9 +19,9 @@ func (r *releaseWorld) stack() state.Stack { return r.view().Stacks.Ref("shop").
 func (r *releaseWorld) rollBack(commit string) bool {
 	r.do("advance 1s", "")
 	e, _ := r.view().Stacks.Get("shop")
-	o, found := reconcile.RollbackTarget(r.view(), e.Value, commit)
+	o, found := operate.RollbackTarget(r.view(), e.Value, commit)
 	if found {
-		item := reconcile.RollBackStack(r.view(), &e.Value, state.Applied{Revision: o.Revision, Release: o.Release}, "by ann", r.now)
+		item := operate.RollBackStack(r.view(), &e.Value, state.Applied{Revision: o.Revision, Release: o.Release}, "by ann", r.now)
 		r.put(append(item, state.Put("shop", e.Version, e.Value))...)
 	}
 	return found
@@ -86,7 +89,7 @@ func TestFailedRefreshIsRolledBackAndStaysOut(t *testing.T) {
 
 			r.deploy(stack+" env.A=1", "")
 			r.expectDigests("web", "old old")
-			r.expectText(r.refreshWith(reconcile.RefreshRequest{IsRestart: true}, "web", "crashes-web"), "which was rolled back")
+			r.expectText(r.refreshWith(images.Request{IsRestart: true}, "web", "crashes-web"), "which was rolled back")
 			r.expect("")
 			r.expectText(r.do("retry shop", ""), "may now deploy")
 			r.expectText(r.refresh("web", "crashes-web"), "changes from")
@@ -103,7 +106,7 @@ func TestFailedRefreshOnDataStalls(t *testing.T) {
 	r.refresh("", "crashes-web")
 	r.expect("shop Stalled")
 	r.expectText(r.do("status", ""), "may have migrated local data")
-	if status, _ := reconcile.StatusOf(r.view(), "shop"); len(status.Updates) != 1 || status.Updates[0].ToDigest != "sha256:crashes-web" {
+	if status, _ := status.OfStack(r.view(), "shop"); len(status.Updates) != 1 || status.Updates[0].ToDigest != "sha256:crashes-web" {
 		t.Errorf("the status has the updates %+v", status.Updates)
 	}
 	r.deploy("shop\n  web ends:main volume=data\n  other other:1", "shop Stalled")
@@ -163,7 +166,7 @@ func TestRetryOfAPinnedStackRepeatsItsDigest(t *testing.T) {
 func TestRefreshFromBeforeTheUpgrade(t *testing.T) {
 	t.Run("format 12", func(t *testing.T) {
 		r := newMigratedShop(t, migratingShop)
-		r.expectText(r.refreshWith(reconcile.RefreshRequest{IsCanary: true}, "", "v2"), "once all nodes are upgraded")
+		r.expectText(r.refreshWith(images.Request{IsCanary: true}, "", "v2"), "once all nodes are upgraded")
 		r.refresh("", "v2")
 		r.expect("shop open")
 		r.format = state.Format
@@ -231,7 +234,7 @@ func TestReturnToATagNamesItsEarlierDigest(t *testing.T) {
 			r.do("tag ends:main v3", "")
 			r.expectText(r.deploy(stack, ""), "returns to the earlier ends:main@sha256:")
 			r.expectDigests("web", earlier)
-			if note := r.stack().Outcome.Reason; note.ID != reconcile.ReasonEarlierDigest {
+			if note := r.stack().Outcome.Reason; note.ID != images.ReasonEarlierDigest {
 				t.Errorf("the outcome has the note %v", note)
 			}
 			r.readGitAgain()
@@ -329,7 +332,7 @@ func TestAReleaseNamesOneRefreshOfACommit(t *testing.T) {
 		applied[digest] = *r.stack().Applied
 	}
 	for digest, to := range applied {
-		names[digest] = reconcile.RevisionName(new(r.stack()), to)[:8]
+		names[digest] = deployment.RevisionName(new(r.stack()), to)[:8]
 	}
 	for _, digest := range []string{"old", "v3", "v2"} {
 		r.rollBack(names[digest])

@@ -8,7 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/images"
+	"github.com/gitopsd/gitopsd/reconcile/operate"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -100,19 +101,19 @@ func (r *releaseWorld) end(job, phase string) {
 }
 
 func (r *releaseWorld) refresh(service, digest string) string {
-	return r.refreshWith(reconcile.RefreshRequest{}, service, digest)
+	return r.refreshWith(images.Request{}, service, digest)
 }
 
-func (r *releaseWorld) refreshWith(req reconcile.RefreshRequest, service, digest string) string {
+func (r *releaseWorld) refreshWith(req images.Request, service, digest string) string {
 	r.t.Helper()
 	r.do("advance 1s", "")
 	r.do("tag ends:main "+digest, "")
 	req.Stack = "shop"
-	req.Images = reconcile.ImageRefs(r.view(), "shop", service)
+	req.Images = images.Refs(r.view(), "shop", service)
 	for i := range req.Images {
 		req.Images[i].Digest = r.resolve(req.Images[i].Image)
 	}
-	result, err := reconcile.PlanRefresh(r.view(), req, r.now)
+	result, err := operate.Refresh(r.view(), req, r.now)
 	if err != nil {
 		return err.Error()
 	}

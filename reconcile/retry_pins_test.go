@@ -5,7 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/operate"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -14,7 +15,7 @@ func TestRetryLeavesOutACompanionThatAUserPinned(t *testing.T) {
 	run("commit c2", siteStacks(map[string]string{"api": "on-80:2 env.ANSWER=500", "shop": "on-80:2"}))
 	w.expectFailures(2*time.Minute, "api RolledBack, shop RolledBack")
 	retriesShop := func() bool {
-		r, err := reconcile.Retry(w.view(), reconcile.RetryRequest{Stack: "api"}, w.now)
+		r, err := operate.Retry(w.view(), operate.RetryRequest{Stack: "api"}, w.now)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -24,7 +25,7 @@ func TestRetryLeavesOutACompanionThatAUserPinned(t *testing.T) {
 		t.Fatal("shop is no companion")
 	}
 	shop, _ := w.view().Stacks.Get("shop")
-	shop.Value.Pinned = &state.Reason{ID: reconcile.ReasonPinned}
+	shop.Value.Pinned = &state.Reason{ID: plan.ReasonPinned}
 	w.put(state.Put("shop", shop.Version, shop.Value))
 	if retriesShop() {
 		t.Error("the retry would unpin shop")

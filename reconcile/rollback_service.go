@@ -147,7 +147,7 @@ func (s *serviceRun) rollback(svc *state.Service) {
 	from, _ := s.spec(svc.Target)
 	deployment.RecordRollbackCause(s.v, svc)
 	rollout.GoBack(svc, from, deployment.TasksOf(s.v, s.key), s.now.Log)
-	s.addStep(Step{Action: ActRollback, Cause: CauseRevision, Service: s.service, Revision: svc.Revision, Reason: why})
+	s.addStep(plan.Step{Action: plan.ActRollback, Cause: plan.CauseRevision, Service: s.service, Revision: svc.Revision, Reason: why})
 	s.plan.WakeAt(s.name, s.now.Log)
 }
 

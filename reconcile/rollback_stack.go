@@ -263,14 +263,14 @@ func (s *stackRun) returnTo(stable *state.Release, why state.Reason) {
 		why.Cause.Keep = deployment.AdviseKeeping(s.v, &s.release.Stack, why, manifest.ActionPause)
 		why.Message += deployment.NotUndone(s.v, s.name, s.next.Applied.Release, to.Release)
 		deployment.Transition(o, deployment.Result{Kind: state.RolledBack, Why: why, To: to.Revision, IsUnfinished: true}, s.now.Log)
-		s.addStep(Step{Action: ActRollback, Cause: CauseRevision, Revision: to.Revision, Reason: why})
+		s.addStep(plan.Step{Action: plan.ActRollback, Cause: plan.CauseRevision, Revision: to.Revision, Reason: why})
 	}
 	hooks := s.release.Stack.Hooks
 	mayRunHook := hooks != nil && hooks.OnFailure != "" && deployment.PolicyDenial(&s.next).ID == ""
 	if mayRunHook && s.rolloutResult(hooks.OnFailure) == turnWaits { // the failed release's hook runs first
 		return
 	}
-	pinned := deployment.DescribeRollback(ReasonRolledBack, s.name, *o)
+	pinned := deployment.DescribeRollback(plan.ReasonRolledBack, s.name, *o)
 	s.relocations = restarts
 	if s.next.Stable == nil {
 		s.relocations = append(s.relocations, state.Set(to.Release, *stable))

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/operate"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -27,7 +27,7 @@ func TestRollbackTarget(t *testing.T) {
 		}
 	}
 	for commit, want := range map[string]string{"": "good", "aa": "good", "bb": "bad commit", "cc": "", "dd": "", "ee": ""} {
-		got, found := reconcile.RollbackTarget(store.View(), stack, commit)
+		got, found := operate.RollbackTarget(store.View(), stack, commit)
 		if got.Release != want || found != (want != "") {
 			t.Errorf("commit %q selects %q (%t), want %q", commit, got.Release, found, want)
 		}
@@ -35,7 +35,7 @@ func TestRollbackTarget(t *testing.T) {
 	// After a revert, the release that runs is also in the history.
 	stack.Outcome = state.Outcome{Kind: state.Deployed, Release: "bad commit"}
 	stack.History = append([]state.Outcome{stack.Outcome}, stack.History...)
-	if got, _ := reconcile.RollbackTarget(store.View(), stack, ""); got.Release != "good" {
+	if got, _ := operate.RollbackTarget(store.View(), stack, ""); got.Release != "good" {
 		t.Errorf("a rollback after a revert selects %q", got.Release)
 	}
 }

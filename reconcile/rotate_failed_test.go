@@ -6,9 +6,12 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/fixtures/scenario"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
+	"github.com/gitopsd/gitopsd/reconcile/gc"
+	"github.com/gitopsd/gitopsd/reconcile/operate"
+	"github.com/gitopsd/gitopsd/reconcile/sites"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -50,7 +53,7 @@ func TestRotationGivesAFailedBuildNoTraffic(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newReleaseWorld(t, "")
-			r.checker = &reconcile.SiteChecker{}
+			r.checker = &sites.Checker{}
 			r.deploy(shopWithDatabase("on-80:1", "1"), "")
 			build := "on-80:2 env.ANSWER=" + c.answer
 			r.do("commit c8", shopWithDatabase(build, "1"))
@@ -89,7 +92,7 @@ func TestValueBeforeARotationIsKeptForARevert(t *testing.T) {
 		state.Set("rotated", state.Release{Stack: manifest.Stack{Secrets: []manifest.Secret{{Name: "db", Ref: "3"}}}}),
 		state.Set(state.FormerSecret("db", "1"), state.Secret{SetAt: time.Unix(1, 0)}),
 		state.Set(state.FormerSecret("db", "2"), state.Secret{SetAt: time.Unix(2, 0)}))
-	for _, item := range reconcile.Collect(r.view()).Items {
+	for _, item := range gc.Collect(r.view()).Items {
 		r.put(item...)
 	}
 	for ref, want := range map[string]bool{"1": false, "2": true} {
@@ -101,7 +104,7 @@ func TestValueBeforeARotationIsKeptForARevert(t *testing.T) {
 
 func TestRotationAfterARollbackOfTheStackGivesTheBuildNoTraffic(t *testing.T) {
 	r := newReleaseWorld(t, "")
-	r.checker = &reconcile.SiteChecker{}
+	r.checker = &sites.Checker{}
 	shop := func(web, cache, secret string) string {
 		return shopWithDatabase(web+" after=cache", secret) + "\n  cache " + cache
 	}
@@ -131,14 +134,14 @@ func TestValueAfterAnAbortAwaitsNoSnapshot(t *testing.T) {
 			t.Fatal(err)
 		}
 		in.Bundle.Stacks[0].Service("db").Backup.BeforeUpdate = true
-		release, item, err := reconcile.StoreRelease(r.view(), &in.Bundle.Stacks[0], nil)
+		release, item, err := operate.StoreRelease(r.view(), &in.Bundle.Stacks[0], nil)
 		if err != nil {
 			t.Fatal(err)
 		}
 		r.put(item...)
 		stack := r.view().Stacks.Ref("shop").Value
 		stack.Applied = &state.Applied{Release: release}
-		if _, isAwaited := reconcile.AwaitedGate(r.view(), stack); isAwaited != want {
+		if _, isAwaited := volumes.AwaitedGate(r.view(), stack); isAwaited != want {
 			t.Errorf("%s awaits a snapshot: %t", image, isAwaited)
 		}
 	}

@@ -290,7 +290,7 @@ func (s *serviceRun) endRotation(svc *state.Service, out *rollout.RotationOutput
 	} else if svc.Stable == svc.Target && deployment.HasFailed(svc) {
 		transition.Resume(svc, svc.BadReason, s.now.Log)
 	}
-	s.addStep(Step{Action: ActRefuse, Service: s.service, Revision: svc.StableRevision, Reason: svc.Unrotated})
+	s.addStep(plan.Step{Action: plan.ActRefuse, Service: s.service, Revision: svc.StableRevision, Reason: svc.Unrotated})
 	s.plan.WakeAt(s.name, s.now.Log)
 	return true
 }

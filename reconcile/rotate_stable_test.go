@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -26,7 +26,7 @@ func (r *releaseWorld) rotate(ref, stacks, failures string) {
 
 // oldValues returns what the status says about tasks that lack a value.
 func (r *releaseWorld) oldValues() (text string) {
-	status, _ := reconcile.StatusOf(r.view(), "shop")
+	status, _ := status.OfStack(r.view(), "shop")
 	for _, p := range status.Problems {
 		if p.Rule == manifest.RuleSecretPending {
 			text += p.Message + "\n"
@@ -177,7 +177,7 @@ func TestPinnedStackNamesItsTasksAndACommand(t *testing.T) {
 	r.expectVersions("3 web:1/1")
 	r.expectText(r.oldValues(), r.tasksOf("web")[0].ID)
 	r.expectText(r.oldValues(), "`gitopsctl rollback shop c1000000`")
-	status, _ := reconcile.StatusOf(r.view(), "shop")
+	status, _ := status.OfStack(r.view(), "shop")
 	r.expectText(status.ValuesRollback, "c1000000")
 }
 

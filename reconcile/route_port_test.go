@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/compat"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -30,7 +31,7 @@ func TestDeployedRoutesKeepPort80(t *testing.T) {
 	b := &manifest.Bundle{Stacks: []manifest.Stack{stackWith(
 		manifest.Route{Host: "old.test", Port: 80, ImagePort: true}, manifest.Route{Host: "new.test", Port: 80, ImagePort: true})}}
 	for _, format := range []int{state.RouteRulesFormat - 1, state.RouteRulesFormat} {
-		got := CarryOver(log.View(), b, format).Stacks[0].Services[0].Routes
+		got := accept.CarryOver(log.View(), b, format).Stacks[0].Services[0].Routes
 		if got[0].ImagePort || got[1].ImagePort != (format == state.RouteRulesFormat) {
 			t.Errorf("format %d: %+v", format, got)
 		}

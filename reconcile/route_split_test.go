@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/routes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -50,7 +50,7 @@ func TestSplitChangesWithoutAGap(t *testing.T) {
 	} {
 		w := vipWorld(t, state.Format)
 		w.deployRouted("fleet", splitStacks(want[0]))
-		w.propose(reconcile.Accept(w.view(), w.routedIntake("fleet", splitStacks(want[len(want)-1]))))
+		w.propose(accept.Revision(w.view(), w.routedIntake("fleet", splitStacks(want[len(want)-1]))))
 		got := []string{servingRoutes(w.view())}
 		w.rest(func(v *state.View) { got = append(got, servingRoutes(v)) })
 		if got = slices.Compact(got); !slices.Equal(got, want) {
@@ -99,7 +99,7 @@ func TestSplitsWaitForOlderNodes(t *testing.T) {
 		stacks[0].Services[0].Routes = []manifest.Route{r}
 		intake := w.routedIntake("fleet", stacks)
 		intake.Format = w.format
-		w.propose(reconcile.Accept(w.view(), intake))
+		w.propose(accept.Revision(w.view(), intake))
 		if wanted := w.view().Stacks.Ref("shop").Value.Wanted; wanted.Decision != state.DecisionBlocked {
 			t.Errorf("%s: got %+v", manifest.Canonical(r), wanted)
 		}

@@ -7,7 +7,9 @@ import (
 	"testing"
 
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
+	"github.com/gitopsd/gitopsd/reconcile/operate"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/routes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -30,16 +32,16 @@ func routedStacks(text string) (stacks []manifest.Stack) {
 	return stacks
 }
 
-func (w *world) routedIntake(source string, stacks []manifest.Stack) reconcile.Intake {
+func (w *world) routedIntake(source string, stacks []manifest.Stack) accept.Intake {
 	b := &manifest.Bundle{Source: source, Revision: manifest.Revision{Commit: fmt.Sprint("c", w.entry)}, Stacks: stacks}
 	for _, s := range stacks {
 		b.Found = append(b.Found, manifest.FoundStack{Name: s.Name, Dir: s.Name})
 	}
-	return reconcile.Intake{Source: source, Bundle: b}
+	return accept.Intake{Source: source, Bundle: b}
 }
 
 func (w *world) deployRouted(source string, stacks []manifest.Stack) {
-	w.propose(reconcile.Accept(w.view(), w.routedIntake(source, stacks)))
+	w.propose(accept.Revision(w.view(), w.routedIntake(source, stacks)))
 	w.rest(func(*state.View) {})
 }
 
@@ -147,12 +149,12 @@ func TestRouteFollowsARollback(t *testing.T) {
 			w.deployRouted("fleet", stacks)
 		}
 		stack := w.view().Stacks.Ref("shop").Value
-		target, found := reconcile.RollbackTarget(w.view(), stack, "")
+		target, found := operate.RollbackTarget(w.view(), stack, "")
 		if !found {
 			t.Fatalf("no rollback target in %v", stack.History)
 		}
 		to := state.Applied{Revision: target.Revision, Release: target.Release}
-		changes := reconcile.RollBackStack(w.view(), &stack, to, "rolled back", w.now)
+		changes := operate.RollBackStack(w.view(), &stack, to, "rolled back", w.now)
 		w.put(append(changes, state.Set("shop", stack))...)
 
 		var served []string // while both services have the route
@@ -176,7 +178,7 @@ func TestRouteFollowsARollback(t *testing.T) {
 // Origins without a stack are garbage-collected, and a large plan spans several log entries.
 func TestRouteOriginsFollowTheirStack(t *testing.T) {
 	w := vipWorld(t, state.Format)
-	for _, item := range reconcile.Accept(w.view(), w.routedIntake("fleet", routedStacks("shop=a.test"))).Items {
+	for _, item := range accept.Revision(w.view(), w.routedIntake("fleet", routedStacks("shop=a.test"))).Items {
 		w.put(item...)
 		if _, ok := routes.Origins.Get(w.view(), "shop"); ok && w.view().Stacks.Ref("shop") == nil {
 			t.Fatal("the origins are stored before their stack")

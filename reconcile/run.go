@@ -8,6 +8,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/subnets"
 	"github.com/gitopsd/gitopsd/reconcile/internal/ties"
 	"github.com/gitopsd/gitopsd/reconcile/machine"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
 	"github.com/gitopsd/gitopsd/reconcile/sites"
@@ -21,8 +22,8 @@ import (
 // allocates them.
 type decision struct {
 	v    *state.View
-	now  Now
-	plan Plan
+	now  plan.Now
+	plan plan.Plan
 
 	ix     *Index                      // includes this plan's tentative changes
 	used   []holding                   // address changes to undo in the index
@@ -65,7 +66,7 @@ type decision struct {
 }
 
 // finish restores the index and returns the plan.
-func (d *decision) finish() Plan {
+func (d *decision) finish() plan.Plan {
 	if d.placed != nil {
 		d.placed.Undo()
 	}
@@ -77,7 +78,7 @@ func (d *decision) finish() Plan {
 	return d.plan
 }
 
-func (ix *Index) decision(now Now) *decision {
+func (ix *Index) decision(now plan.Now) *decision {
 	retired, _ := ix.v.Retired.Get(state.RetiredKey)
 	return &decision{
 		v:              ix.v,
@@ -153,7 +154,7 @@ func (s *stackRun) plannedService(name string) *state.Service {
 	return &state.Service{}
 }
 
-func (s *stackRun) addStep(st Step) {
+func (s *stackRun) addStep(st plan.Step) {
 	st.Stack = s.name
 	s.plan.Steps = append(s.plan.Steps, st)
 }

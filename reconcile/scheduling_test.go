@@ -12,6 +12,8 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/accept"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -20,7 +22,7 @@ import (
 // deciding all gives, no node has more on it than it can hold, no stack more than its quota, and nothing with data moves.
 func TestSchedulingComesToRest(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
-		w := &world{t: t, state: state.New(), now: time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC), last: map[string]reconcile.Intake{}}
+		w := &world{t: t, state: state.New(), now: time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC), last: map[string]accept.Intake{}}
 		w.run(t, &datadriven.TestData{Cmd: "source", CmdArgs: []datadriven.CmdArg{{Key: "fleet"}, {Key: "yes"}}})
 		nodes := 0
 		join := func() {
@@ -112,7 +114,7 @@ func (w *world) rounds(rt *rapid.T, n int, decided *uint64, wakes map[string]tim
 		full.Items = slices.DeleteFunc(full.Items, func(it state.Item) bool { // it may wait for another reason when what is due got a place, and is due then
 			var svc state.Service
 			stack, _, _ := strings.Cut(it[0].Key, "/")
-			return len(it) == 1 && it[0].Table == "services" && !slices.Contains(names, stack) && json.Unmarshal(it[0].Object, &svc) == nil && svc.Reason.ID == reconcile.ReasonNoPlace
+			return len(it) == 1 && it[0].Table == "services" && !slices.Contains(names, stack) && json.Unmarshal(it[0].Object, &svc) == nil && svc.Reason.ID == plan.ReasonNoPlace
 		})
 		if manifest.Hash(p.Items) != manifest.Hash(full.Items) {
 			rt.Fatalf("deciding %v gives\n%+v\ndeciding all gives\n%+v", names, p.Steps, full.Steps)

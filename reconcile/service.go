@@ -258,7 +258,7 @@ func (s *serviceRun) blockUpdate(why state.Reason) {
 	s.awaitsLook = s.awaitsLook || why.ID == machine.ReasonLooking
 	s.dataBlockers[s.service] = plan.Reasonf(why.ID, "the update waits: ").Quote(why)
 	if s.dry != nil {
-		s.addStep(Step{Action: ActRefuse, Service: s.service, Revision: s.next.Applied.Revision, Reason: why})
+		s.addStep(plan.Step{Action: plan.ActRefuse, Service: s.service, Revision: s.next.Applied.Revision, Reason: why})
 	}
 }
 

@@ -89,7 +89,7 @@ func (s *serviceDraft) updateInPlace() {
 		t.Spec = s.svc.Target
 		t.Revision = s.svc.Revision
 		s.item = append(s.item, state.Put(t.ID, t.Version, t.Task))
-		step := plan.TaskStep(ActUpdate, CauseRevision, &t.Task, plan.InPlaceReason)
+		step := plan.TaskStep(plan.ActUpdate, plan.CauseRevision, &t.Task, plan.InPlaceReason)
 		step.Fields = fields
 		s.addStep(step)
 	}
@@ -244,12 +244,12 @@ func (s *serviceDraft) reportRolloutEnd() {
 		return
 	}
 	svc := s.svc
-	st := Step{
-		Action:   ActFinish,
-		Cause:    CauseRevision,
+	st := plan.Step{
+		Action:   plan.ActFinish,
+		Cause:    plan.CauseRevision,
 		Service:  s.service,
 		Revision: svc.Revision,
-		Reason:   state.Reason{ID: ReasonDone, Message: "all tasks are healthy"},
+		Reason:   state.Reason{ID: plan.ReasonDone, Message: "all tasks are healthy"},
 	}
 	if spec, ok := s.spec(svc.Target); ok && spec.Job() {
 		st.Reason.Message = "all tasks completed"
@@ -265,7 +265,7 @@ func (s *serviceDraft) reportRolloutEnd() {
 		}
 	case svc.Bad != "":
 		st.Reason = state.Reason{
-			ID:      cmp.Or(svc.Reason.ID, ReasonRolledBack),
+			ID:      cmp.Or(svc.Reason.ID, plan.ReasonRolledBack),
 			Message: fmt.Sprintf("rolled back to %s: %s", svc.Revision, svc.Reason.Message),
 		}
 	}

@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/accept"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -50,9 +52,9 @@ func pruneOutcomeOf(t *testing.T, first, next string) (out pruneOutcome) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	out.isPlanned = slices.ContainsFunc(steps.Steps, func(s reconcile.Step) bool { return s.Volume == "main_data" })
-	out.isCounted = slices.ContainsFunc(steps.Steps, func(s reconcile.Step) bool {
-		return s.Reason.ID == reconcile.ReasonBudget && strings.Contains(s.Reason.Message, "main_data")
+	out.isPlanned = slices.ContainsFunc(steps.Steps, func(s plan.Step) bool { return s.Volume == "main_data" })
+	out.isCounted = slices.ContainsFunc(steps.Steps, func(s plan.Step) bool {
+		return s.Reason.ID == accept.ReasonBudget && strings.Contains(s.Reason.Message, "main_data")
 	})
 	source := w.view().Sources.Ref("apps").Value
 	source.Approved = in.Bundle.Revision.Commit

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/answers"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/discovery"
@@ -16,32 +17,13 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/probation"
 	"github.com/gitopsd/gitopsd/reconcile/internal/ties"
 	"github.com/gitopsd/gitopsd/reconcile/migration"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/sites"
 	"github.com/gitopsd/gitopsd/reconcile/state"
-	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // This file lets the answers of sites decide about new tasks and deployments.
-
-// SiteChecker decides when the sites of a cluster are requested, and keeps [state.Sites].
-type SiteChecker = sites.Checker
-
-// SiteRequest is a request that a [SiteChecker] wants sent.
-type SiteRequest = discovery.Request
-
-// SiteMode says how a [SiteRequest] is sent. With the zero value, it is that of a new visitor.
-type SiteMode = sites.Mode
-
-// The modes of periodic requests.
-const (
-	SitePoll      = sites.ModePoll
-	SiteHandshake = sites.ModeHandshake
-	SiteConnect   = sites.ModeConnect
-)
-
-// PeerCertificate is what the TLS handshake of a [SiteRequest] has shown.
-type PeerCertificate = sites.Certificate
 
 // AwaitsSites returns a test of whether a stack's sites have yet to answer after a change of their tasks or proxies.
 func AwaitsSites(v *state.View) func(stack string) bool { return (&sites.Groups{View: v}).AwaitsAnswer }
@@ -54,7 +36,7 @@ func AcceptAnswers(v *state.View, stack string) (state.Item, []state.Site) {
 }
 
 // UncheckedServices returns the services that a plan starts or replaces, and whose answers nothing checks.
-func UncheckedServices(in Intake, p Plan) []string {
+func UncheckedServices(in accept.Intake, p plan.Plan) []string {
 	return discovery.Unchecked(in.Bundle, in.MountedFiles, p.Steps)
 }
 
@@ -134,7 +116,7 @@ func (s *stackRun) watchRemoval(isLast bool) bool {
 		return true
 	}
 	settled := s.next.Settled
-	end := settled.Add(AnswerWatch) // the errors may be intended
+	end := settled.Add(answers.AnswerWatch) // the errors may be intended
 	r := s.checkSites()
 	if !s.now.Log.Before(end) || !r.IsPending && r.Failure.ID == "" {
 		return false
@@ -255,6 +237,3 @@ func (s *stackRun) databasesOfWorkingImage(svc *state.Service, old, spec *manife
 	}
 	return strings.Join(migration.MigratableDatabases(s.v, s.name, spec), ", ")
 }
-
-// NeededServices returns a function that lists the services that STACK/SERVICE seems to call, directly or through others.
-func NeededServices(v *state.View) func(key string) []string { return status.NeededServices(v) }

@@ -9,8 +9,10 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/fixtures/scenario"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/accept"
+	"github.com/gitopsd/gitopsd/reconcile/sites"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 )
 
 // machineSite is a cluster whose stacks are edited one at a time. Each has the lines of its services, in which the
@@ -28,14 +30,14 @@ type stackEdits = map[string]string
 func newMachineSite(t *testing.T, stacks stackEdits) *machineSite {
 	w, run := threeNodes(t)
 	w.defersIndexCheck = true
-	w.checker = &reconcile.SiteChecker{}
+	w.checker = &sites.Checker{}
 	m := &machineSite{world: w, do: run, stacks: stackEdits{}}
 	m.push(stacks, time.Minute)
 	return m
 }
 
 // edit applies edits, and returns the revision. An empty one removes its stack.
-func (m *machineSite) edit(edits stackEdits) reconcile.Intake {
+func (m *machineSite) edit(edits stackEdits) accept.Intake {
 	m.t.Helper()
 	for name, services := range edits {
 		m.stacks[name] = services
@@ -92,7 +94,7 @@ func (m *machineSite) requireFailures(want string) {
 
 func (m *machineSite) requireDeployed(stack string) {
 	m.t.Helper()
-	if status, _ := reconcile.StatusOf(m.view(), stack); status.Outcome.Kind != state.Deployed {
+	if status, _ := status.OfStack(m.view(), stack); status.Outcome.Kind != state.Deployed {
 		m.t.Fatalf("%s is not Deployed: %+v\n%s", stack, status.Outcome, m.do("status", ""))
 	}
 }
@@ -239,7 +241,7 @@ func TestNodeThatIsOffHidesNoFailureElsewhere(t *testing.T) {
 	m.settleFor(time.Second, false)
 	m.do("advance 1m", "")
 	m.push(stackEdits{"edge1": proxyOn("n1", "env.ANSWER=no-route")}, time.Minute)
-	if status, _ := reconcile.StatusOf(m.view(), "edge1"); status.Outcome.Kind != state.RolledBack {
+	if status, _ := status.OfStack(m.view(), "edge1"); status.Outcome.Kind != state.RolledBack {
 		t.Errorf("got %+v", status.Outcome)
 	}
 }

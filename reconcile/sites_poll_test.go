@@ -7,7 +7,9 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/sites"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 )
 
 const day = 24 * time.Hour
@@ -15,7 +17,7 @@ const day = 24 * time.Hour
 // polledSite is an application behind a proxy, with its database in a third stack.
 type polledSite struct {
 	*machineSite
-	certificate *reconcile.PeerCertificate
+	certificate *sites.Certificate
 	requests    map[string]int // by stack and mode
 }
 
@@ -27,7 +29,7 @@ func newPolledSite(t *testing.T) *polledSite {
 		"edge": proxyOn("n1", "env.CALLS=app/web"), "app": polledApp("on-80:1"), "db": appOn("n1", "on-5432:1", ""),
 	})
 	p.renew(90*day, 60*day)
-	p.onRequest = func(id string, task state.Task, mode reconcile.SiteMode) {
+	p.onRequest = func(id string, task state.Task, mode sites.Mode) {
 		p.requests[task.Stack+" "+string(mode)]++
 		if task.Stack == "edge" && p.answers[task.Key()] != state.AnswerTimeout {
 			p.checker.ReceiveCertificate(id, p.certificate)
@@ -38,7 +40,7 @@ func newPolledSite(t *testing.T) *polledSite {
 }
 
 func (p *polledSite) renew(lifetime, left time.Duration) {
-	p.certificate = &reconcile.PeerCertificate{MatchesHost: true, NotBefore: p.now.Add(left - lifetime), NotAfter: p.now.Add(left)}
+	p.certificate = &sites.Certificate{MatchesHost: true, NotBefore: p.now.Add(left - lifetime), NotAfter: p.now.Add(left)}
 }
 
 func (p *polledSite) hold(stack, name, reason string) {
@@ -56,7 +58,7 @@ func (p *polledSite) expect(within time.Duration, want string) {
 	p.t.Helper()
 	p.settleFor(within, false)
 	p.requireFailures("")
-	status, _ := reconcile.StatusOf(p.view(), "app")
+	status, _ := status.OfStack(p.view(), "app")
 	got := status.StoppedProxy
 	for _, site := range status.Sites {
 		switch {
@@ -215,7 +217,7 @@ func TestSiteThatItsProxyRefusesNamesTheProxysLog(t *testing.T) {
 	p.push(stackEdits{"app": polledApp("on-80:1 env.NEW=1")}, time.Second)
 	p.setAnswer(state.AnswerNoRoute, "edge/proxy")
 	p.settleFor(2*time.Minute, false)
-	status, _ := reconcile.StatusOf(p.view(), "app")
+	status, _ := status.OfStack(p.view(), "app")
 	if why := status.Outcome.Reason; !strings.Contains(why.Message, "logs edge`") || why.Task("app") != "" {
 		t.Errorf("got %+v", why)
 	}

@@ -10,7 +10,9 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
+	"github.com/gitopsd/gitopsd/reconcile/sites"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -78,7 +80,7 @@ func siteStacks(edits map[string]string) (text string) {
 func idleSite(t *testing.T) (*world, func(line, input string) string) {
 	w, run := threeNodes(t)
 	w.defersIndexCheck = true
-	w.checker = &reconcile.SiteChecker{}
+	w.checker = &sites.Checker{}
 	run("commit c1", siteStacks(nil))
 	w.settleFor(time.Minute, false)
 	return w, run
@@ -87,7 +89,7 @@ func idleSite(t *testing.T) (*world, func(line, input string) string) {
 // failures lists the stacks that are not Deployed.
 func (w *world) failures() string {
 	var all []string
-	for _, s := range reconcile.Statuses(w.view()) {
+	for _, s := range status.All(w.view()) {
 		if s.Outcome.Kind != state.Deployed {
 			all = append(all, s.Name+" "+cmp.Or(string(s.Outcome.Kind), "open"))
 		}
@@ -212,7 +214,7 @@ func TestErrorsOfClientsCountOnlyOnPathsThatWorked(t *testing.T) {
 			fault.Failed++
 			w.put(state.RouteFaults.OnNode("n1").Set("blog/route", fault))
 		}
-		status, _ := reconcile.StatusOf(w.view(), "blog")
+		status, _ := status.OfStack(w.view(), "blog")
 		o := status.Outcome
 		if (o.Kind == state.Deployed) != (c.want == "") || !strings.Contains(o.Reason.Message, c.want) {
 			t.Errorf("%s: %+v", name, o)

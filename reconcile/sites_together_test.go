@@ -5,14 +5,14 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 )
 
 func (w *world) expectFailures(within time.Duration, want string) {
 	w.t.Helper()
 	if w.settleFor(within, false); w.failures() != want {
-		w.t.Fatalf("got %q, want %q: %+v", w.failures(), want, reconcile.Statuses(w.view()))
+		w.t.Fatalf("got %q, want %q: %+v", w.failures(), want, status.All(w.view()))
 	}
 }
 

@@ -9,11 +9,13 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/sites"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 )
 
-func (w *world) statusOf(stack string) reconcile.StackStatus {
-	status, _ := reconcile.StatusOf(w.view(), stack)
+func (w *world) statusOf(stack string) status.StackStatus {
+	status, _ := status.OfStack(w.view(), stack)
 	return status
 }
 
@@ -196,7 +198,7 @@ func TestHungProxyIsFoundBeforeItsFirstSiteIsReported(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			m := hungProxySite(t, c.hosts)
-			m.onRequest = func(id string, _ state.Task, _ reconcile.SiteMode) {
+			m.onRequest = func(id string, _ state.Task, _ sites.Mode) {
 				if _, isFailing := state.Sites.Get(m.view(), c.only+"/"+id); c.only != "" && !isFailing {
 					m.checker.Receive(id, "200")
 				}
@@ -296,7 +298,7 @@ func TestSiteThatIsDownGetsEverFewerRequests(t *testing.T) {
 	p.checker.Demand("", p.now)
 	p.expect(30*time.Second, "down")
 	requests := 0
-	p.onRequest = func(string, state.Task, reconcile.SiteMode) { requests++ }
+	p.onRequest = func(string, state.Task, sites.Mode) { requests++ }
 	if p.expect(10*time.Minute, "down"); requests < 10 || requests > 20 {
 		t.Errorf("got %d requests in ten minutes", requests)
 	}

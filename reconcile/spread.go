@@ -131,7 +131,7 @@ func CrowdedServices(v *state.View, stack string) (notes []state.Reason) {
 			continue
 		}
 		if run == nil {
-			d := NewIndex(v).decision(Now{Log: v.At})
+			d := NewIndex(v).decision(plan.Now{Log: v.At})
 			run = &stackRun{decision: d, name: stack, next: *lookup.Stack(v, stack), release: *lookup.Applied(v, stack)}
 		}
 		service := run.newServiceRun(spec.Name)

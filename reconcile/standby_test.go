@@ -7,7 +7,11 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/lease"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 )
 
 // newTwoNodeWorld deploys a revision on n1, and then adds n2.
@@ -25,8 +29,8 @@ func (w *world) changeFirstNode(change func(*state.Node)) {
 	w.settle(false)
 }
 
-func (w *world) firstService() reconcile.ServiceStatus {
-	return reconcile.Statuses(w.view())[0].Services[0]
+func (w *world) firstService() status.ServiceStatus {
+	return status.All(w.view())[0].Services[0]
 }
 
 func TestLostNodeSuggestsFailover(t *testing.T) {
@@ -56,8 +60,8 @@ func TestDrainSuggestsMoveAndFailover(t *testing.T) {
 
 func TestPlanThatMovesATaskIsNotInPlace(t *testing.T) {
 	const text = "shop\n web web:1"
-	for constraint, want := range map[string]reconcile.Action{
-		"node.hostname==n1": reconcile.ActUpdate, "node.hostname==n2": reconcile.ActReplace,
+	for constraint, want := range map[string]plan.Action{
+		"node.hostname==n1": plan.ActUpdate, "node.hostname==n2": plan.ActReplace,
 	} {
 		w := newTwoNodeWorld(t, text)
 		in := w.readRevision("apps", text)
@@ -71,9 +75,9 @@ func TestPlanThatMovesATaskIsNotInPlace(t *testing.T) {
 
 func TestTaskWithoutLeaseRenewalsIsNotHealthy(t *testing.T) {
 	w := newTwoNodeWorld(t, "shop\n db db:1 exclusive\n web web:1")
-	var watch reconcile.LeaseWatch
+	var watch lease.Watch
 	asked, now := map[string]time.Time{}, w.now
-	after := func(d time.Duration, want reconcile.Health) {
+	after := func(d time.Duration, want status.Health) {
 		t.Helper()
 		now = now.Add(d)
 		v := *w.view()
@@ -82,29 +86,29 @@ func TestTaskWithoutLeaseRenewalsIsNotHealthy(t *testing.T) {
 		if item := watch.Lapses(&v, asked, now); len(item) > 0 {
 			w.put(item...)
 		}
-		if all := reconcile.Statuses(w.view())[0].Services; all[0].Health != want || all[1].Health != reconcile.Healthy {
+		if all := status.All(w.view())[0].Services; all[0].Health != want || all[1].Health != status.Healthy {
 			t.Fatalf("db is %s and web is %s, want db %s", all[0].Health, all[1].Health, want)
 		}
 	}
-	after(0, reconcile.Healthy) // a new leader has had no request yet
+	after(0, status.Healthy) // a new leader has had no request yet
 	asked["n1"] = now
-	after(5*time.Second, reconcile.Healthy)
-	after(3*time.Second, reconcile.Degraded)
-	watch, asked = reconcile.LeaseWatch{}, map[string]time.Time{} // the next leader keeps the record
-	after(time.Second, reconcile.Degraded)
+	after(5*time.Second, status.Healthy)
+	after(3*time.Second, status.Degraded)
+	watch, asked = lease.Watch{}, map[string]time.Time{} // the next leader keeps the record
+	after(time.Second, status.Degraded)
 	asked["n1"] = now
-	after(0, reconcile.Healthy)
+	after(0, status.Healthy)
 }
 
-func (w *world) setCover(cover reconcile.StandbyCover) {
+func (w *world) setCover(cover volumes.StandbyCover) {
 	cover.Targets = []state.HoldTarget{{Service: "db", Node: "n1"}}
-	w.put(reconcile.StandbyCovers.Set("shop/a", cover))
+	w.put(volumes.StandbyCovers.Set("shop/a", cover))
 	w.settle(false)
 }
 
 func TestDrainLeavesATaskToItsSwitchover(t *testing.T) {
 	w := newTwoNodeWorld(t, "shop\n db db:1 volume=pg standby=manual")
-	w.setCover(reconcile.StandbyCover{SwitchTo: "n2"})
+	w.setCover(volumes.StandbyCover{SwitchTo: "n2"})
 	if got := fmt.Sprint(reconcile.DrainImpact(w.view(), "n1", w.time())); !strings.Contains(got, "standby copy on n2") ||
 		strings.Contains(got, "STOPPED") {
 		t.Errorf("the drain announces %s", got)
@@ -113,7 +117,7 @@ func TestDrainLeavesATaskToItsSwitchover(t *testing.T) {
 	if w.firstService().Ready != 1 {
 		t.Errorf("the task was stopped before the switchover: %+v", w.firstService())
 	}
-	if w.setCover(reconcile.StandbyCover{}); w.firstService().Ready != 0 {
+	if w.setCover(volumes.StandbyCover{}); w.firstService().Ready != 0 {
 		t.Errorf("the task still runs without a switchover: %+v", w.firstService())
 	}
 }
@@ -121,11 +125,11 @@ func TestDrainLeavesATaskToItsSwitchover(t *testing.T) {
 func TestLostNodeStatesWhatAFailoverDoes(t *testing.T) {
 	w := newTwoNodeWorld(t, "shop\n db db:1 volume=pg standby=automatic")
 	w.changeFirstNode(func(n *state.Node) { n.Gone = &state.Gone{Since: w.now} })
-	w.setCover(reconcile.StandbyCover{UndoesRestore: true})
+	w.setCover(volumes.StandbyCover{UndoesRestore: true})
 	if got := w.firstService().Reason.Message; !strings.Contains(got, "UNDOES THE LAST RESTORE") {
 		t.Errorf("after a restore: %s", got)
 	}
-	w.setCover(reconcile.StandbyCover{IsFailingOver: true})
+	w.setCover(volumes.StandbyCover{IsFailingOver: true})
 	if got := w.firstService().Reason.Message; strings.Contains(got, "gitopsctl") || !strings.Contains(got, "under way") {
 		t.Errorf("during a failover: %s", got)
 	}
@@ -141,8 +145,8 @@ func TestNodeWithoutALeaderReportsThatItKilledItsTask(t *testing.T) {
 		{"n1", 5 * time.Second, state.PhaseRunning}, {"n1", time.Minute, state.PhaseWaiting},
 		{"n2", time.Minute, state.PhaseUnknown},
 	} {
-		all := reconcile.Statuses(w.view())
-		reconcile.ExpireLeases(w.view(), all, c.self, c.leaderless)
+		all := status.All(w.view())
+		status.ExpireLeases(w.view(), all, c.self, c.leaderless)
 		db, web, runs := all[0].Services[0], all[0].Services[1], c.want == state.PhaseRunning
 		if db.Tasks[0].Report.Phase != c.want || (db.Ready == 1) != runs || all[0].Ready != runs || web.Ready != 1 {
 			t.Errorf("%+v: got %+v", c, all[0])

@@ -5,9 +5,10 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/routes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -41,13 +42,13 @@ func deployNetStacks(w *world, image string, stacks []netStack) map[string]strin
 		b.Stacks = append(b.Stacks, s.render(image))
 		b.Found = append(b.Found, manifest.FoundStack{Name: s.name, Dir: s.name})
 	}
-	w.propose(reconcile.Accept(w.view(), reconcile.Intake{Source: "fleet", Bundle: b}))
+	w.propose(accept.Revision(w.view(), accept.Intake{Source: "fleet", Bundle: b}))
 	w.settle(false)
 	if strings.Contains(w.out.String(), "BUG") {
 		w.t.Fatal(w.out.String())
 	}
 	out := map[string]string{}
-	for _, st := range reconcile.Statuses(w.view()) {
+	for _, st := range status.All(w.view()) {
 		out[st.Name] = fmt.Sprint(st.Outcome.Reason, st.Reasons)
 		if st.Ready && st.Outcome.Kind == state.Deployed {
 			out[st.Name] = "deployed"

@@ -9,14 +9,16 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/accept"
+	"github.com/gitopsd/gitopsd/reconcile/gc"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // newWorld has nodes with blocks of that size, and a source.
 func newWorld(t *testing.T, nodes, bits int) *world {
-	w := &world{t: t, state: state.New(), now: time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC), last: map[string]reconcile.Intake{}}
+	w := &world{t: t, state: state.New(), now: time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC), last: map[string]accept.Intake{}}
 	for i := range nodes {
 		id := fmt.Sprintf("n%d", i+1)
 		w.put(state.Put(id, 0, state.Node{Name: id, Block: fmt.Sprintf("10.%d.0.0/%d", i+1, bits), Platform: "linux/amd64", CPU: 64e9, Memory: 1 << 40}))
@@ -57,9 +59,9 @@ func TestNetworksOfABlock(t *testing.T) {
 		b.Stacks = append(b.Stacks, oneService(fmt.Sprintf("s%03d", i), 1))
 		b.Found = append(b.Found, manifest.FoundStack{Name: b.Stacks[i].Name, Dir: b.Stacks[i].Name})
 	}
-	w.propose(reconcile.Accept(w.view(), reconcile.Intake{Source: "fleet", Bundle: b}))
+	w.propose(accept.Revision(w.view(), accept.Intake{Source: "fleet", Bundle: b}))
 	w.rest(func(*state.View) {})
-	for i, st := range reconcile.Statuses(w.view()) {
+	for i, st := range status.All(w.view()) {
 		if i < 128 && !st.Ready || i == 128 && (st.Outcome.Kind != state.Stalled || !strings.Contains(st.Outcome.Reason.Message, "used up by 128 networks")) {
 			t.Errorf("%s: %s %s %v", st.Name, st.Sync, st.Health, st.Reasons)
 		}
@@ -87,15 +89,15 @@ func TestSubnetsNeverOverlap(t *testing.T) {
 			commit(rt, w, fmt.Sprintf("c%d", i))
 			w.rest(look)
 			if rapid.Bool().Draw(rt, "collect") {
-				w.propose(reconcile.Collect(w.view()))
+				w.propose(gc.Collect(w.view()))
 			}
 		}
 		e, _ := w.view().Sources.Get("fleet")
 		e.Value.Approved = "end"
 		w.put(state.Put("fleet", e.Version, e.Value))
-		w.propose(reconcile.Accept(w.view(), reconcile.Intake{Source: "fleet", Bundle: &manifest.Bundle{Source: "fleet", Revision: manifest.Revision{Ref: "main", Commit: "end"}}}))
+		w.propose(accept.Revision(w.view(), accept.Intake{Source: "fleet", Bundle: &manifest.Bundle{Source: "fleet", Revision: manifest.Revision{Ref: "main", Commit: "end"}}}))
 		w.rest(look)
-		w.propose(reconcile.Collect(w.view()))
+		w.propose(gc.Collect(w.view()))
 		if w.view().Tasks.Len()+w.view().Networks.Len() > 0 {
 			rt.Fatalf("%d tasks and %d networks are left", w.view().Tasks.Len(), w.view().Networks.Len())
 		}
@@ -126,7 +128,7 @@ func commit(rt *rapid.T, w *world, id string) {
 	e, _ := w.view().Sources.Get("fleet")
 	e.Value.Approved = id
 	w.put(state.Put("fleet", e.Version, e.Value))
-	w.propose(reconcile.Accept(w.view(), reconcile.Intake{Source: "fleet", Bundle: b}))
+	w.propose(accept.Revision(w.view(), accept.Intake{Source: "fleet", Bundle: b}))
 }
 
 func checkSubnets(rt *rapid.T, v *state.View, last map[string]string) {

@@ -108,7 +108,7 @@ func (s *serviceRun) recordOwnStarts(item *state.Item) (found bool) {
 		t.Desired = state.DesiredRun
 		t.Made = s.now.Log // its deadline starts now
 		*item = append(*item, state.Put(id, e.Version, t))
-		s.addStep(plan.TaskStep(ActStart, causeOf(t.Why), &t, t.Why))
+		s.addStep(plan.TaskStep(plan.ActStart, causeOf(t.Why), &t, t.Why))
 		found = true
 	}
 	return found

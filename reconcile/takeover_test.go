@@ -7,9 +7,13 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/answers"
+	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
+	"github.com/gitopsd/gitopsd/reconcile/forecast"
+	"github.com/gitopsd/gitopsd/reconcile/jobs"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 )
 
 // otherStacks keeps a rename within the prune budget.
@@ -85,7 +89,7 @@ func TestPortsMoveWithAnnouncedDowntimeOnly(t *testing.T) {
 			w := newPlanWorld(t)
 			w.deployRevision("apps", c.before+otherStacks)
 			plan := w.forecast(c.after + otherStacks)
-			if strings.Contains(plan, reconcile.ReasonDowntime) != c.isDown || strings.Contains(plan, "refuse") {
+			if strings.Contains(plan, forecast.ReasonDowntime) != c.isDown || strings.Contains(plan, "refuse") {
 				t.Errorf("the plan is\n%s", plan)
 			}
 			w.accept(w.readRevision("apps", c.after+otherStacks))
@@ -111,7 +115,7 @@ func TestPortsMoveWithAnnouncedDowntimeOnly(t *testing.T) {
 			if got := w.answerAt(8080); got != c.serves || wasDown != c.isDown {
 				t.Errorf("%q answers; it was down: %t", got, wasDown)
 			}
-			for _, st := range reconcile.Statuses(w.view()) {
+			for _, st := range status.All(w.view()) {
 				if !st.Ready || st.Removing {
 					t.Errorf("%s is not deployed: %v", st.Name, st.Reasons)
 				}
@@ -124,7 +128,7 @@ func TestFailedRenameLeavesTheOldTask(t *testing.T) {
 	w := newPlanWorld(t)
 	w.deployRevision("apps", "shop\n web on-80:1 port=8080:80")
 	w.deployRevision("apps", "shop\n site on-80:1 port=8080:81 order=start-first")
-	isRolledBack := reconcile.WentBack(w.view().Stacks.Ref("shop").Value)
+	isRolledBack := deployment.WentBack(w.view().Stacks.Ref("shop").Value)
 	if got := w.answerAt(8080); got != "shop/web" || w.view().Tasks.Ref("shop/web.1.1") == nil || !isRolledBack {
 		t.Errorf("%q answers, with the outcome %+v", got, w.outcomeOf("shop"))
 	}
@@ -157,7 +161,7 @@ func TestSwapToAClosedPortStalls(t *testing.T) {
 	w := newPlanWorld(t)
 	w.deployRevision("apps", "shop\n web on-80:1 port=8080:80\n api on-90:1 port=8081:90")
 	w.deployRevision("apps", "shop\n web on-80:1 port=8081:81\n api on-90:1 port=8080:90")
-	if o := w.outcomeOf("shop"); o.Kind != state.Stalled || o.Reason.ID != reconcile.ReasonPortClosed {
+	if o := w.outcomeOf("shop"); o.Kind != state.Stalled || o.Reason.ID != answers.ReasonPortClosed {
 		t.Errorf("the outcome is %+v", o)
 	}
 }
@@ -183,7 +187,7 @@ func TestForecastWarnsOfCoupledChanges(t *testing.T) {
 		w := newPlanWorld(t)
 		w.deployRevision("apps", fmt.Sprintf(stack, "env.PORT=8000", "env.TO=app:8000"))
 		got := w.forecast(fmt.Sprintf(stack, c[0], c[1]))
-		if !strings.Contains(got, c[2]) || strings.Contains(got, reconcile.ReasonDowntime) != (c[2] != "") {
+		if !strings.Contains(got, c[2]) || strings.Contains(got, forecast.ReasonDowntime) != (c[2] != "") {
 			t.Errorf("%v: %s", c, got)
 		}
 	}
@@ -254,8 +258,8 @@ func TestHungRunDegradesItsSchedule(t *testing.T) {
 		expect := func(after time.Duration, isMissed bool) {
 			t.Helper()
 			w.settleFor(after, false)
-			st, _ := reconcile.StatusOf(w.view(), "shop")
-			if svc := st.Services[0]; (svc.Reason.ID == reconcile.ReasonMissed && st.Health == reconcile.Degraded) != isMissed {
+			st, _ := status.OfStack(w.view(), "shop")
+			if svc := st.Services[0]; (svc.Reason.ID == jobs.ReasonMissed && st.Health == status.Degraded) != isMissed {
 				t.Errorf("%s: it is %s: %v", cron, st.Health, svc.Reason)
 			}
 		}

@@ -30,10 +30,10 @@ func (s *stackRun) isItemFull(item state.Item) bool {
 }
 
 // stopTask adds the step that stops a task, and returns the change.
-func (d *decision) stopTask(t state.Task, version uint64, cause Cause, why state.Reason) state.Change {
+func (d *decision) stopTask(t state.Task, version uint64, cause plan.Cause, why state.Reason) state.Change {
 	t.Desired = state.DesiredStop
 	t.StopWhy = why
-	d.plan.Steps = append(d.plan.Steps, plan.TaskStep(ActStop, cause, &t, why))
+	d.plan.Steps = append(d.plan.Steps, plan.TaskStep(plan.ActStop, cause, &t, why))
 	return state.Put(t.ID, version, t)
 }
 
@@ -104,7 +104,7 @@ func (s *serviceRun) applyMoves(
 			}
 			t.Task.Desired, t.Task.Made = state.DesiredRun, s.now.Log // its deadline starts now
 			item = append(item, state.Put(t.ID, t.Version, t.Task))
-			s.addStep(plan.TaskStep(ActStart, causeOf(t.Why), &t.Task, t.Why))
+			s.addStep(plan.TaskStep(plan.ActStart, causeOf(t.Why), &t.Task, t.Why))
 		case rollout.Done:
 			t.Task.Done = s.now.Log
 			item = append(item, state.Put(t.ID, t.Version, t.Task))
@@ -158,7 +158,7 @@ func (s *serviceRun) createTask(svc *state.Service, target *manifest.Service, m 
 		return nil
 	}
 	if why := s.colocate(&ask); why != "" {
-		s.recordUnplaced(svc, m.Slot, state.Reason{ID: ReasonNoPlace, Message: why})
+		s.recordUnplaced(svc, m.Slot, state.Reason{ID: plan.ReasonNoPlace, Message: why})
 		return nil
 	}
 	urgent := m.Ready && ask.Home == "" && s.isScaledBackUp(target, m.Slot)
@@ -254,7 +254,7 @@ func (s *serviceRun) assignTask(
 	id := state.TaskID(s.name, s.service, m.Slot, svc.Gen+1)
 	ports, ok := s.allocateTaskPorts(id, node, target)
 	if !ok {
-		return nil, plan.Reasonf(ReasonNoPlace, "%s has no free dynamic port", s.v.NodeName(node))
+		return nil, plan.Reasonf(plan.ReasonNoPlace, "%s has no free dynamic port", s.v.NodeName(node))
 	}
 	addrs, why := s.addresses(node, target, m)
 	if why.ID != "" {
@@ -309,12 +309,12 @@ func (s *serviceRun) assignTask(
 	s.noteSettled(t, target)
 	s.noteWorkCopies(target, node)
 	item := append(append(s.recordVolumes(node, target, m.Slot), kept...), state.PutRef(t.ID, 0, t))
-	st := plan.TaskStep(ActCreate, causeOf(m.Why), t, m.Why)
+	st := plan.TaskStep(plan.ActCreate, causeOf(m.Why), t, m.Why)
 	switch {
-	case m.Why.ID == rollout.ReasonUpdate, causeOf(m.Why) == CauseHeal:
-		st.Action = ActReplace
+	case m.Why.ID == rollout.ReasonUpdate, causeOf(m.Why) == plan.CauseHeal:
+		st.Action = plan.ActReplace
 	case svc.Step == state.StepDone:
-		st.Cause = CauseHeal
+		st.Cause = plan.CauseHeal
 	}
 	s.addStep(st)
 	return item, state.Reason{}

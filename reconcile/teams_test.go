@@ -3,6 +3,7 @@ package reconcile
 import (
 	"testing"
 
+	"github.com/gitopsd/gitopsd/reconcile/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/team"
 )
@@ -28,7 +29,7 @@ func TestIndexFollowsAllowedNodes(t *testing.T) {
 			t.Fatal(err)
 		}
 		ix.Advance(fork.View())
-		if got := ix.nodes.Get("id").Barred["shop"]; got != step.isBarred || IsNodeAllowed(fork.View(), "shop/web", "id") == got {
+		if got := ix.nodes.Get("id").Barred["shop"]; got != step.isBarred || nodes.IsNodeAllowed(fork.View(), "shop/web", "id") == got {
 			t.Errorf("step %d: barred is %t", i, got)
 		}
 	}

@@ -7,9 +7,13 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
+	"github.com/gitopsd/gitopsd/reconcile/forecast"
+	"github.com/gitopsd/gitopsd/reconcile/operate"
+	"github.com/gitopsd/gitopsd/reconcile/sites"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -29,7 +33,7 @@ func (w *world) pushAndWatch(text string, observe func()) {
 	source, _ := w.view().Sources.Get("apps")
 	source.Value.Approved = in.Bundle.Revision.Commit
 	w.put(state.Set("apps", source.Value))
-	w.propose(reconcile.Accept(w.view(), in))
+	w.propose(accept.Revision(w.view(), in))
 	observe()
 	for i, idle := 0, 0; (idle < 12 || idle < 25 && w.checker != nil) && i < 150; i++ {
 		entry := w.entry
@@ -47,7 +51,7 @@ func (w *world) pushAndWatch(text string, observe func()) {
 			idle = 0
 		}
 		if i%7 == 0 { // as after a change of leader or policy
-			w.propose(reconcile.Accept(w.view(), in))
+			w.propose(accept.Revision(w.view(), in))
 		}
 	}
 }
@@ -99,7 +103,7 @@ func (w *world) isProxyServed() bool {
 // summary lists the outcome of each stack of the site, and the services that run.
 func (w *world) summary() string {
 	var parts []string
-	for _, st := range reconcile.Statuses(w.view()) {
+	for _, st := range status.All(w.view()) {
 		if len(st.Name) == 1 {
 			continue
 		}
@@ -258,7 +262,7 @@ func TestCommitLandsWholeOrTheOldSiteServes(t *testing.T) {
 				w := newPlanWorld(t)
 				w.gates = true
 				w.defersIndexCheck = true
-				w.checker = &reconcile.SiteChecker{}
+				w.checker = &sites.Checker{}
 				w.pushAndWatch(site(c.before...), func() {})
 				atFirst := w.summary()
 				push := func(stacks []string, want string) {
@@ -283,7 +287,7 @@ func TestCommitLandsWholeOrTheOldSiteServes(t *testing.T) {
 					push(c.repaired, c.afterRepair)
 				}
 				for name, e := range w.view().Stacks.All() {
-					if st, _ := reconcile.StatusOf(w.view(), name); !st.Ready || e.Value.Ties != nil {
+					if st, _ := status.OfStack(w.view(), name); !st.Ready || e.Value.Ties != nil {
 						t.Errorf("%s is not done: %v, %+v", name, st.Reasons, e.Value.Ties)
 					}
 				}
@@ -328,7 +332,7 @@ func TestAddressFollowsItsName(t *testing.T) {
 
 func TestStopEndsAKeptService(t *testing.T) {
 	w := newPlanWorld(t)
-	w.checker = &reconcile.SiteChecker{}
+	w.checker = &sites.Checker{}
 	w.pushAndWatch(site("shop\n app on-8000:1 NET", proxyTo("on-80:1", "app")), func() {})
 	w.pushAndWatch(site("shop\n web on-8000:1 NET", proxyTo("crash:1", "web")), func() {})
 	if why := w.outcomeOf("shop").Reason.Message; !strings.Contains(why, "shop/app is kept") || !strings.Contains(why, "proxy") {
@@ -399,7 +403,7 @@ func TestJobWaitsForAVolumeOperation(t *testing.T) {
 func TestMovedStopFirstServiceNeverRunsTwice(t *testing.T) {
 	w := newPlanWorld(t)
 	w.pushAndWatch(site("shop\n cron cron:1"), func() {})
-	if plan := w.forecast(site("mall\n cron cron:1")); !strings.Contains(plan, reconcile.ReasonDowntime) {
+	if plan := w.forecast(site("mall\n cron cron:1")); !strings.Contains(plan, forecast.ReasonDowntime) {
 		t.Errorf("the plan is\n%s", plan)
 	}
 	w.pushAndWatch(site("mall\n cron cron:1"), func() {
@@ -415,14 +419,14 @@ func TestMovedStopFirstServiceNeverRunsTwice(t *testing.T) {
 
 func TestRetryOfTheCulpritResumesTheCommit(t *testing.T) {
 	w := newPlanWorld(t)
-	w.checker = &reconcile.SiteChecker{}
+	w.checker = &sites.Checker{}
 	w.pushAndWatch(site("shop\n a a:1\n app on-8000:1 NET bind=/srv"), func() {})
 	broken := site("shop\n a crash:2", "mall\n app on-8000:1 NET bind=/srv")
 	w.pushAndWatch(broken, func() {})
-	if st, _ := reconcile.StatusOf(w.view(), "mall"); st.StoppedBy != "shop" {
+	if st, _ := status.OfStack(w.view(), "mall"); st.StoppedBy != "shop" {
 		t.Fatalf("mall is stopped by %q", st.StoppedBy)
 	}
-	r, err := reconcile.Retry(w.view(), reconcile.RetryRequest{Stack: "shop"}, w.now)
+	r, err := operate.Retry(w.view(), operate.RetryRequest{Stack: "shop"}, w.now)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -440,7 +444,7 @@ func TestRetryOfTheCulpritResumesTheCommit(t *testing.T) {
 func TestRenamedCallerWaitsForItsRenamedCallee(t *testing.T) {
 	const web = "\n web on-80:1 NET port=8080:80 env.TO=%s:8000"
 	w := newPlanWorld(t)
-	w.checker = &reconcile.SiteChecker{}
+	w.checker = &sites.Checker{}
 	w.pushAndWatch(site("api\n api on-8000:1 NET", "shop"+fmt.Sprintf(web, "api")), func() {})
 	w.pushAndWatch(site("svc\n core crash:1 NET", "store"+fmt.Sprintf(web, "core")), func() {
 		if got := w.answerAt(8080); got != "shop/web" {
@@ -468,7 +472,7 @@ func TestRepairAnnouncesTheDowntimeOfTheMoveThatItResumes(t *testing.T) {
 	w := newPlanWorld(t)
 	w.pushAndWatch(site(fmt.Sprintf(db, "data"), fmt.Sprintf(app, "", "db")), func() {})
 	w.pushAndWatch(site(moved, fmt.Sprintf(app, " deny", "pg")), func() {})
-	if plan := w.forecast(site(moved, fmt.Sprintf(app, "", "pg"))); !strings.Contains(plan, reconcile.ReasonDowntime) {
+	if plan := w.forecast(site(moved, fmt.Sprintf(app, "", "pg"))); !strings.Contains(plan, forecast.ReasonDowntime) {
 		t.Errorf("the site is %s, and the plan\n%s", w.summary(), plan)
 	}
 }

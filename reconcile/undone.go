@@ -28,8 +28,8 @@ func (s *stackRun) retryUndone() bool {
 		return false
 	}
 	s.relocations = retry.Begin(s.v, &s.next)
-	why := plan.Reasonf(ReasonRevision, "retrying the rolled-back change of %s", state.ListSome(due))
-	s.addStep(Step{Action: ActAccept, Cause: CauseRevision, Revision: s.next.Applied.Revision, Reason: why})
+	why := plan.Reasonf(plan.ReasonRevision, "retrying the rolled-back change of %s", state.ListSome(due))
+	s.addStep(plan.Step{Action: plan.ActAccept, Cause: plan.CauseRevision, Revision: s.next.Applied.Revision, Reason: why})
 	return true
 }
 

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/sites"
 )
 
 const (
@@ -14,7 +14,7 @@ const (
 
 func newCheckedShop(t *testing.T, stack string) *releaseWorld {
 	r := newReleaseWorld(t, "")
-	r.checker = &reconcile.SiteChecker{}
+	r.checker = &sites.Checker{}
 	r.deploy(stack, "")
 	return r
 }

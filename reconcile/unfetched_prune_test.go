@@ -4,14 +4,14 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // submoduleIntake builds a revision from words: NAME=DIR is a stack, NAME!DIR is a stack that fails
 // to render, and KIND:DIR is a tree notice.
-func (w *world) submoduleIntake(text string) reconcile.Intake {
+func (w *world) submoduleIntake(text string) accept.Intake {
 	in := w.routedIntake("fleet", routedStacks("one two three")) // keeps removals within the budget
 	b := in.Bundle
 	for word := range strings.FieldsSeq(text) {
@@ -54,8 +54,8 @@ func TestPruningInSubmodules(t *testing.T) {
 			w := vipWorld(t, state.Format)
 			for _, commit := range c.commits {
 				in := w.submoduleIntake(commit)
-				w.propose(reconcile.Accept(w.view(), in))
-				if again := reconcile.Accept(w.view(), in); !again.Empty() {
+				w.propose(accept.Revision(w.view(), in))
+				if again := accept.Revision(w.view(), in); !again.Empty() {
 					t.Errorf("accepting %q again changes the state: %v", commit, again.Steps)
 				}
 				w.rest(func(*state.View) {})
@@ -64,7 +64,7 @@ func TestPruningInSubmodules(t *testing.T) {
 			if exists == c.pruned || (exists && e.Value.Wanted.Decision != state.DecisionFailed) {
 				t.Fatalf("exists = %v: %+v", exists, e.Value.Wanted)
 			}
-			w.propose(reconcile.Accept(w.view(), w.submoduleIntake(unlisted)))
+			w.propose(accept.Revision(w.view(), w.submoduleIntake(unlisted)))
 			if n := w.view().Records.Len(); c.pruned && n > 0 {
 				t.Errorf("%d records outlive the stack", n)
 			}
@@ -75,7 +75,7 @@ func TestPruningInSubmodules(t *testing.T) {
 func TestSubmodulesWriteNoRecordInOlderFormats(t *testing.T) {
 	for format, want := range map[int]bool{state.RecordsFormat - 1: false, state.RecordsFormat: true} {
 		w := vipWorld(t, format)
-		plan := reconcile.Accept(w.view(), w.submoduleIntake("submodule:lib shop=lib"))
+		plan := accept.Revision(w.view(), w.submoduleIntake("submodule:lib shop=lib"))
 		if got := (state.Command{Items: plan.Items}).HasRecords(); got != want {
 			t.Errorf("format %d: the plan writes a record: %t, want %t", format, got, want)
 		}

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/images"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -140,7 +140,7 @@ func TestChangesThatRunSteps(t *testing.T) {
 	for kind, steps := range steppedRollouts {
 		for name, begin := range map[string]func(r *releaseWorld, digest string){
 			"refresh --canary": func(r *releaseWorld, digest string) {
-				r.refreshWith(reconcile.RefreshRequest{IsCanary: true}, "", digest)
+				r.refreshWith(images.Request{IsCanary: true}, "", digest)
 			},
 			"commit": func(r *releaseWorld, digest string) {
 				r.do("tag ends:2 "+digest, "")
@@ -168,7 +168,7 @@ func TestRefreshDuringStepsPromotesNothing(t *testing.T) {
 		"of a commit": func(r *releaseWorld) {
 			r.do("commit c2", steppedShop("canary=1,promote env.A=1", "ends:main", "1"))
 		},
-		"of a refresh": func(r *releaseWorld) { r.refreshWith(reconcile.RefreshRequest{IsCanary: true}, "", "v2") },
+		"of a refresh": func(r *releaseWorld) { r.refreshWith(images.Request{IsCanary: true}, "", "v2") },
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newReleaseWorld(t, steppedShop("canary=1,promote", "ends:main", "1"))

@@ -8,8 +8,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/accept"
+	"github.com/gitopsd/gitopsd/reconcile/operate"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -35,7 +37,7 @@ func (w *world) deployShop(version int, services ...string) {
 		}
 		stack.Services = append(stack.Services, svc)
 	}
-	w.propose(reconcile.Accept(w.view(), reconcile.Intake{Source: "fleet", Bundle: &manifest.Bundle{
+	w.propose(accept.Revision(w.view(), accept.Intake{Source: "fleet", Bundle: &manifest.Bundle{
 		Source:   "fleet",
 		Revision: manifest.Revision{Ref: "main", Commit: fmt.Sprint("c", version)},
 		Stacks:   []manifest.Stack{stack},
@@ -88,22 +90,22 @@ func TestDeployedServicesWaitForTheOperator(t *testing.T) {
 	}
 	w.format = state.Format
 	w.deployShop(2, "new", "old")
-	notices, tasks := reconcile.NetworkNotices(w.view()), w.shopTasks()
+	notices, tasks := status.NetworkNotices(w.view()), w.shopTasks()
 	if w.shopVIP("old") != "" || w.shopVIP("new") == "" {
 		t.Errorf("after the upgrade: old has %q, new has %q", w.shopVIP("old"), w.shopVIP("new"))
 	}
-	if len(notices) != 1 || notices[0].Reason.ID != reconcile.ReasonBalancingDisabled {
+	if len(notices) != 1 || notices[0].Reason.ID != status.ReasonBalancingDisabled {
 		t.Errorf("notices: %v", notices)
 	}
-	for _, bad := range []reconcile.Balancing{
+	for _, bad := range []operate.Balancing{
 		{Stack: "blog"}, {Stack: "shop", Service: "none"}, {VIPRange: "ten"}, {VIPRange: "10.211.0.0/16"},
 		{VIPRange: "10.9.0.0/24"}, {VIPRange: "10.9.0.1/16"}, {VIPRange: "127.0.0.0/16"}, {VIPRange: "fd00::/16"},
 	} {
-		if _, _, err := reconcile.SetBalancing(w.view(), bad); err == nil {
+		if _, _, err := operate.SetBalancing(w.view(), bad); err == nil {
 			t.Errorf("%+v was accepted", bad)
 		}
 	}
-	items, _, err := reconcile.SetBalancing(w.view(), reconcile.Balancing{Enable: true, VIPRange: "10.9.0.0/16"})
+	items, _, err := operate.SetBalancing(w.view(), operate.Balancing{Enable: true, VIPRange: "10.9.0.0/16"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -112,7 +114,7 @@ func TestDeployedServicesWaitForTheOperator(t *testing.T) {
 	if !strings.HasPrefix(w.shopVIP("old"), "10.9.") || !strings.HasPrefix(w.shopVIP("new"), "10.209.") {
 		t.Errorf("after enabling: old has %q, new has %q", w.shopVIP("old"), w.shopVIP("new"))
 	}
-	if notices := reconcile.NetworkNotices(w.view()); len(notices) > 0 || !maps.Equal(tasks, w.shopTasks()) {
+	if notices := status.NetworkNotices(w.view()); len(notices) > 0 || !maps.Equal(tasks, w.shopTasks()) {
 		t.Errorf("notices %v; tasks %v, before %v", notices, w.shopTasks(), tasks)
 	}
 }
@@ -121,12 +123,12 @@ func TestOverlayFaultsNameLiveNodes(t *testing.T) {
 	w := vipWorld(t, state.Format)
 	w.put(state.Set("n2", state.Node{Name: "n2", Unreachable: []string{"n1", "n3", "removed"}}),
 		state.Set("n3", state.Node{Name: "n3", Unreachable: []string{"n1"}, Gone: &state.Gone{}}))
-	faults := reconcile.OverlayFaults(w.view())
+	faults := status.OverlayFaults(w.view())
 	if len(faults) != 1 || !strings.HasPrefix(faults[0].Reason.Message, "n2 cannot reach n1 on 7442/udp") {
 		t.Errorf("faults: %v", faults)
 	}
-	events := reconcile.OverlayChanges(w.view(), "n2", nil)
-	if len(events) != 1 || events[0].ID != reconcile.ReasonOverlayRestored {
+	events := status.OverlayChanges(w.view(), "n2", nil)
+	if len(events) != 1 || events[0].ID != status.ReasonOverlayRestored {
 		t.Errorf("events: %v", events)
 	}
 }

@@ -46,9 +46,9 @@ func (s *stackRun) releaseVolumes(service string, rel state.Release, goes bool, 
 			if _, isPreview := state.ParentSource(s.entry.Value.Source); !isPreview {
 				item = append(item, data.RememberPruned(s.v, next)...)
 			}
-			s.addStep(Step{
-				Action:  ActRemove,
-				Cause:   CausePrune,
+			s.addStep(plan.Step{
+				Action:  plan.ActRemove,
+				Cause:   plan.CausePrune,
 				Service: service,
 				Volume:  next.Name,
 				Node:    next.Node,
@@ -114,9 +114,9 @@ func (s *stackRun) cancelVolumeRemovals() (canceled bool) {
 		s.plan.Items = append(s.plan.Items,
 			state.Item{state.Put(c.Name, e.Version, vol), state.FinalSnapshots.Delete(c.Name, request.Version)})
 		s.plan.WakeAt(s.name, s.now.Log)
-		s.addStep(Step{
-			Action: ActUpdate,
-			Cause:  CauseRevision,
+		s.addStep(plan.Step{
+			Action: plan.ActUpdate,
+			Cause:  plan.CauseRevision,
 			Volume: vol.Name,
 			Node:   vol.Node,
 			Reason: plan.Reasonf(ReasonRemovalCanceled, "volume %s is kept, because Git uses it again", vol.Name),
@@ -135,8 +135,8 @@ func (s *stackRun) pendingVolumeRemoval(target *manifest.Service, slot int) stat
 		}
 		isOfSlot := vol.Kind != manifest.MountAnonymous || vol.Slot == slot || data.Borrows(target, vol)
 		if isOfSlot && data.UsesCopy(s.v, s.name, target, vol) {
-			return plan.Reasonf(ReasonNoPlace, "volume %s on %s is being deleted, and the task starts afterwards", vol.Name, vol.Node).
-				Advise("run `gitopsctl volume forget %s` to stop waiting", state.ShellWord(vol.Name))
+			return plan.Reasonf(plan.ReasonNoPlace, "volume %s on %s is being deleted, and the task starts afterwards", vol.Name, vol.Node).
+				Advise("run `gitopsctl volume forget %s` to stop waiting", manifest.ShellWord(vol.Name))
 		}
 	}
 	return state.Reason{}

@@ -5,8 +5,11 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/accept"
+	"github.com/gitopsd/gitopsd/reconcile/migration"
+	"github.com/gitopsd/gitopsd/reconcile/operate"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -16,7 +19,7 @@ func workCopyOn(node, source string) state.Volume {
 
 // writeTo has a node find a write in a work copy of the stack shop.
 func (w *world) writeTo(node, source string) {
-	w.put(reconcile.RecordWorkCopy(w.view(), workCopyOn(node, source), false)...)
+	w.put(volumes.RecordWorkCopy(w.view(), workCopyOn(node, source), false)...)
 }
 
 func TestCommitsThatPutDataAtRiskWait(t *testing.T) {
@@ -57,7 +60,7 @@ func TestCommitsThatPutDataAtRiskWait(t *testing.T) {
 			t.Errorf("%+v:\n%s", c, got)
 		}
 		run("settle", "")
-		if _, tasks := reconcile.VolumeUsers(w.view(), "n1/checkout/shop/data"); c.isWritten && len(tasks) != 1 {
+		if _, tasks := volumes.Users(w.view(), "n1/checkout/shop/data"); c.isWritten && len(tasks) != 1 {
 			t.Errorf("%+v: the written files are mounted by %v", c, tasks)
 		}
 		for _, step := range []string{"approve", "again", "settle"} {
@@ -82,10 +85,10 @@ func TestReplicasThatWriteOnSeveralNodesStayThere(t *testing.T) {
 		nodes = append(nodes, e.Value.Node)
 	}
 	status := run("status", "")
-	if !slices.Equal(nodes, []string{"n1", "n2", "n3"}) || len(reconcile.Splits(w.view())) != 1 || !strings.Contains(status, "3/3 Healthy web:2") {
-		t.Errorf("tasks on %v, splits %v:\n%s", nodes, reconcile.Splits(w.view()), status)
+	if !slices.Equal(nodes, []string{"n1", "n2", "n3"}) || len(volumes.Splits(w.view())) != 1 || !strings.Contains(status, "3/3 Healthy web:2") {
+		t.Errorf("tasks on %v, splits %v:\n%s", nodes, volumes.Splits(w.view()), status)
 	}
-	if _, _, err := reconcile.RemoveNode(w.view(), "n2", false, w.time()); err == nil || !strings.Contains(err.Error(), "shop/conf") {
+	if _, _, err := operate.RemoveNode(w.view(), "n2", false, w.time()); err == nil || !strings.Contains(err.Error(), "shop/conf") {
 		t.Errorf("node rm: %v", err)
 	}
 }
@@ -97,7 +100,7 @@ func TestOnlyABackedUpWorkCopyIsAVolumeBeforeItsFirstWrite(t *testing.T) {
 	for i, words := range []string{"", "backup", "backup replicas=2"} {
 		run("commit c"+string(rune('1'+i)), "shop\n  web web:1 checkout=conf "+words)
 		run("settle", "")
-		w.put(reconcile.RecordWorkCopy(w.view(), found, false)...)
+		w.put(volumes.RecordWorkCopy(w.view(), found, false)...)
 		if got := w.view().Volumes.Len(); (got == 1) != (words == "backup") {
 			t.Errorf("%q: %d volumes", words, got)
 		}
@@ -113,7 +116,7 @@ func TestAReadOnlyMountWhoseFilesLeftGitWaits(t *testing.T) {
 			w.deployRouted("fleet", stacks)
 		}
 		waiting := w.awaitedApprovals()
-		if got := len(waiting) > 0 && waiting[0].ID == reconcile.ReasonSourceMissing; got != waits {
+		if got := len(waiting) > 0 && waiting[0].ID == accept.ReasonSourceMissing; got != waits {
 			t.Errorf("%s: the source waits for %v", after, waiting)
 		}
 	}
@@ -130,11 +133,11 @@ func TestAnImageWithoutTheOldVolumeWaits(t *testing.T) {
 		run("settle", "")
 		stack := w.view().Stacks.Ref("shop").Value
 		old, _ := w.view().Tasks.Get("shop/db.1.1")
-		if stack.Outcome.Reason.ID != reconcile.ReasonImageMovedData || old.Value.Desired != state.DesiredRun {
+		if stack.Outcome.Reason.ID != migration.ReasonImageMovedData || old.Value.Desired != state.DesiredRun {
 			t.Fatalf("the update does not wait:\n%s", run("status", ""))
 		}
 		if wayOut == "approve" {
-			w.put(reconcile.ApproveImageData(w.view(), &stack)...)
+			w.put(operate.ApproveImageData(w.view(), &stack)...)
 		} else {
 			run("commit c3", "shop\n  db "+wayOut)
 		}
@@ -153,10 +156,10 @@ func TestAWaitForDataStallsTheStackWhateverItsDependentsAreCalled(t *testing.T) 
 		run("commit c2", "shop\n  db db:18 check\n  "+dependent+" web:2 after=db:healthy")
 		run("settle for=30s", "")
 		stack := w.view().Stacks.Ref("shop").Value
-		if stack.Outcome.Kind != state.Stalled || stack.Outcome.Reason.ID != reconcile.ReasonImageMovedData {
+		if stack.Outcome.Kind != state.Stalled || stack.Outcome.Reason.ID != migration.ReasonImageMovedData {
 			t.Fatalf("the stack has not stalled:\n%s", run("status", ""))
 		}
-		w.put(reconcile.ApproveImageData(w.view(), &stack)...)
+		w.put(operate.ApproveImageData(w.view(), &stack)...)
 		run("settle", "")
 		if w.view().Stacks.Ref("shop").Value.Outcome.Kind != state.Deployed {
 			t.Errorf("after the approval:\n%s", run("status", ""))

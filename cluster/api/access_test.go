@@ -19,7 +19,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/transport/trust"
 	"github.com/gitopsd/gitopsd/fixtures/wait"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -219,7 +219,7 @@ func TestScopes(t *testing.T) {
 		return NotFoundf("task", q.Task, []string{"blog/web.1.1"})
 	}
 	f.plan = func(*manifest.Bundle) (Preview, error) {
-		return Preview{Steps: []reconcile.Step{{Stack: "shop"}, {Stack: "blog", Task: "blog/x"}}, Problems: []manifest.Problem{{Stack: "blog", Message: "blog"}, {Message: "of all"}},
+		return Preview{Steps: []plan.Step{{Stack: "shop"}, {Stack: "blog", Task: "blog/x"}}, Problems: []manifest.Problem{{Stack: "blog", Message: "blog"}, {Message: "of all"}},
 			Findings: []manifest.Problem{{Stack: "blog"}}, Hardening: []Hardening{{Stack: "blog"}}, Data: []DataNote{{Stack: "blog"}}}, nil
 	}
 	token := f.let(t, "ci", RoleOperator, time.Time{}, "shop")

@@ -19,7 +19,8 @@ import (
 	"go.uber.org/goleak"
 	"pgregory.net/rapid"
 
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
+	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -88,7 +89,7 @@ func TestErrorsKeepTheirKind(t *testing.T) {
 	f := newFake()
 	f.shop(t)
 	c := serve(t, f)
-	for _, want := range []*Error{Deniedf(reconcile.ReasonPolicy, "no"), Conflictf("moved"), NoQuorumf("alone"), Invalidf("odd")} {
+	for _, want := range []*Error{Deniedf(rollout.ReasonPolicy, "no"), Conflictf("moved"), NoQuorumf("alone"), Invalidf("odd")} {
 		f.operate = func(Operation) (Result, error) { return Result{}, want }
 		_, err := c.Operate(t.Context(), Operation{Kind: OpSuspend, ID: "1", Stack: "shop"})
 		var got *Error
@@ -159,7 +160,7 @@ func TestNoAnswerHoldsASecret(t *testing.T) {
 	}
 	f.plan = func(*manifest.Bundle) (Preview, error) {
 		quoted := `"` + canary + `"`
-		return Preview{Steps: []reconcile.Step{{Action: reconcile.ActReplace, Fields: []manifest.Change{
+		return Preview{Steps: []plan.Step{{Action: plan.ActReplace, Fields: []manifest.Change{
 			{Path: "containers[web].env.DB_PASSWORD", Old: quoted, New: quoted},
 			{Path: "containers[new]", New: `{"env":{"API_TOKEN":` + quoted + `}}`},
 			{Path: "containers[web].env", New: `{"API_TOKEN":` + quoted + `}`},

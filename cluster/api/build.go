@@ -3,22 +3,22 @@ package api
 import (
 	"time"
 
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/builds"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // BuildInfo describes the build of one image.
 type BuildInfo struct {
-	ID       string               `json:"id"` // hash of its inputs
-	Stack    string               `json:"stack"`
-	Service  string               `json:"service"`
-	Revision manifest.Revision    `json:"revision"` // the first one that needed the image
-	Platform string               `json:"platform"`
-	Phase    reconcile.BuildPhase `json:"phase"`
-	Since    time.Time            `json:"since"` // log time of the last change
-	NodeName string               `json:"nodeName,omitempty"`
-	Digest   string               `json:"digest,omitempty"`
-	Error    string               `json:"error,omitempty"`
+	ID       string            `json:"id"` // hash of its inputs
+	Stack    string            `json:"stack"`
+	Service  string            `json:"service"`
+	Revision manifest.Revision `json:"revision"` // the first one that needed the image
+	Platform string            `json:"platform"`
+	Phase    builds.BuildPhase `json:"phase"`
+	Since    time.Time         `json:"since"` // log time of the last change
+	NodeName string            `json:"nodeName,omitempty"`
+	Digest   string            `json:"digest,omitempty"`
+	Error    string            `json:"error,omitempty"`
 }
 
 // BuildLogQuery selects the latest build of a stack or service.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/internal/clip"
 	"github.com/gitopsd/gitopsd/cluster/transport/trust"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -157,7 +157,7 @@ func (c Caller) noStack(v *state.View, name string) *Error {
 	e := c.notFound("stack", name, names(v.Stacks))
 	var removed state.Reason
 	for _, event := range v.Events.All() {
-		if ev := event.Value; ev.Stack == name && ev.Service == "" && ev.Kind == string(reconcile.ActRemove) && c.sees(name) {
+		if ev := event.Value; ev.Stack == name && ev.Service == "" && ev.Kind == string(plan.ActRemove) && c.sees(name) {
 			removed = ev.Reason
 		}
 	}

@@ -8,8 +8,10 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/compat/sentence"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -74,7 +76,7 @@ func TestConcernsByReader(t *testing.T) {
 		},
 		"stopped runtime, which also keeps the node from its peers": {
 			changes: []state.Change{
-				state.Set("alpha", state.Node{Name: "alpha", Stuck: reconcile.StuckRuntime}),
+				state.Set("alpha", state.Node{Name: "alpha", Stuck: sentence.RuntimeDown}),
 				state.Set("beta", state.Node{Name: "beta", Unreachable: []string{"alpha"}}),
 			},
 			all:    "critical node alpha node.runtime, critical shop/web node.runtime",
@@ -140,7 +142,7 @@ func TestConcernsByReader(t *testing.T) {
 
 func TestRestartCountsAsAnUpdate(t *testing.T) {
 	b := newConcernBackend(t, []state.Change{state.Set("shop/web", state.Service{Target: "s", Restart: 1})}, nil)
-	if st, _ := reconcile.StatusOf(b.View(), "shop"); st.Services[0].Updated != 0 {
+	if st, _ := status.OfStack(b.View(), "shop"); st.Services[0].Updated != 0 {
 		t.Error("a task from before the restart counts as updated")
 	}
 }
@@ -155,31 +157,31 @@ func TestOlderDaemonsFailTheSameWay(t *testing.T) {
 }
 
 func TestCausesFoldOnlyWhatFollows(t *testing.T) {
-	down := func(name string, why state.Reason, node string) reconcile.ServiceStatus {
-		task := reconcile.TaskStatus{NodeName: node, Report: state.Report{Phase: state.PhaseWaiting, Reason: why}}
-		return reconcile.ServiceStatus{
-			Name: name, Desired: 1, Health: reconcile.Degraded, Reason: why, Tasks: []reconcile.TaskStatus{task},
+	down := func(name string, why state.Reason, node string) status.ServiceStatus {
+		task := status.TaskStatus{NodeName: node, Report: state.Report{Phase: state.PhaseWaiting, Reason: why}}
+		return status.ServiceStatus{
+			Name: name, Desired: 1, Health: status.Degraded, Reason: why, Tasks: []status.TaskStatus{task},
 		}
 	}
-	exited, onLostNode := state.Reason{ID: "task.exited"}, state.Reason{ID: reconcile.ReasonNodeGone}
+	exited, onLostNode := state.Reason{ID: "task.exited"}, state.Reason{ID: plan.ReasonNodeGone}
 	awaits := func(code state.CauseCode, task string) state.Reason {
 		return state.Reason{ID: "depends_on.failed", Cause: state.Cause{Code: code, Task: task}}
 	}
-	needs := func(dependency string, svc reconcile.ServiceStatus) reconcile.ServiceStatus {
+	needs := func(dependency string, svc status.ServiceStatus) status.ServiceStatus {
 		svc.DependsOn = []string{dependency}
 		return svc
 	}
 	e := api.Evidence{
 		Nodes: []api.NodeInfo{{Node: state.Node{Name: "beta", Gone: &state.Gone{}}}},
-		Stacks: []reconcile.StackStatus{
-			{Name: "a", Services: []reconcile.ServiceStatus{
+		Stacks: []status.StackStatus{
+			{Name: "a", Services: []status.ServiceStatus{
 				down("cache", exited, "beta"), down("db", exited, "alpha"), down("files", onLostNode, "beta"),
 				down("web", awaits(state.CauseOwnStack, "a/db.1.1"), "alpha"),
 			}},
-			{Name: "b", DependsOn: []string{"c"}, Services: []reconcile.ServiceStatus{down("web", awaits(state.CauseOtherStack, ""), "alpha")}},
-			{Name: "c", Services: []reconcile.ServiceStatus{down("db", onLostNode, "beta")}},
+			{Name: "b", DependsOn: []string{"c"}, Services: []status.ServiceStatus{down("web", awaits(state.CauseOtherStack, ""), "alpha")}},
+			{Name: "c", Services: []status.ServiceStatus{down("db", onLostNode, "beta")}},
 			// These were running when the database failed.
-			{Name: "d", Services: []reconcile.ServiceStatus{
+			{Name: "d", Services: []status.ServiceStatus{
 				needs("api", down("admin", state.Reason{ID: "task.unhealthy"}, "alpha")), needs("db", down("api", exited, "alpha")),
 				down("db", exited, "alpha"), needs("db", down("mail", state.Reason{ID: "image.missing"}, "alpha")),
 			}},

@@ -9,7 +9,9 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/status/verdict"
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 )
 
 // StaleAfter is how long a node may go without contact with the leader before its state counts as
@@ -66,7 +68,7 @@ func clusterConditions(v *state.View, backend Backend, q quorum, c Caller) []sta
 	if reporter, ok := backend.(ConditionReporter); ok {
 		conditions = slices.Clone(reporter.Conditions())
 	}
-	for _, fault := range reconcile.OverlayFaults(v) {
+	for _, fault := range status.OverlayFaults(v) {
 		conditions = append(conditions, fault.Reason)
 	}
 	if len(c.Stacks) > 0 {
@@ -84,14 +86,14 @@ func clusterConditions(v *state.View, backend Backend, q quorum, c Caller) []sta
 
 // missingIn names the services of a stack that should have tasks but have none, or the stack
 // itself if it was never deployed. A Degraded stack can have Missing services too.
-func missingIn(stack reconcile.StackStatus) []string {
+func missingIn(stack status.StackStatus) []string {
 	var missing []string
 	for _, svc := range stack.Services {
-		if svc.Health == reconcile.Missing && svc.Reason.ID != reconcile.ReasonPruned && !stack.Removing {
+		if svc.Health == status.Missing && svc.Reason.ID != plan.ReasonPruned && !stack.Removing {
 			missing = append(missing, state.ServiceKey(stack.Name, svc.Name))
 		}
 	}
-	if len(missing) == 0 && stack.Health == reconcile.Missing {
+	if len(missing) == 0 && stack.Health == status.Missing {
 		return []string{stack.Name}
 	}
 	return missing
@@ -104,7 +106,7 @@ const maxNamedMissing = 10
 func (r Reader) addConcerns(v *state.View, st *Status, isOneStack bool) {
 	q := quorumOf(v, r.backend)
 	if self, ok := r.backend.(LocalNode); ok && q.leader == "" {
-		reconcile.ExpireLeases(v, st.Stacks, self.NodeID(), q.age)
+		status.ExpireLeases(v, st.Stacks, self.NodeID(), q.age)
 	}
 	for i := range st.Stacks {
 		st.Stacks[i].DiscountNodes(q.silent)
@@ -119,7 +121,7 @@ func (r Reader) addConcerns(v *state.View, st *Status, isOneStack bool) {
 	}
 	st.Concerns = r.caller.audience(isOneStack).Select(Concerns(Evidence{
 		Now: r.now(), Stacks: st.Stacks, Sources: append(r.caller.visibleSources(v), others...), Nodes: nodesOf(v), Conditions: st.Conditions,
-		Notices: notices, Network: reconcile.NetworkNotices(v),
+		Notices: notices, Network: status.NetworkNotices(v),
 	}), st.Stacks)
 	st.Verdicts = verdict.Verdicts(v, st.Stacks, st.Concerns)
 	if !isOneStack {

@@ -3,7 +3,7 @@ package api
 import (
 	"time"
 
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -16,7 +16,7 @@ var (
 	NodeMountChanges = newEndpoint[MountChanges, []bool](
 		"POST /v1/node/mount-changes", roleNode, clusterScope, "Check whether changed mounts leave files behind")
 	// NodeMountFindings is [NodeMountChanges] with the paths that a user needs to know.
-	NodeMountFindings = newEndpoint[MountChanges, []reconcile.MountFinding](
+	NodeMountFindings = newEndpoint[MountChanges, []data.MountFinding](
 		"POST /v1/node/mount-findings", roleNode, clusterScope, "Compare the files of changed mounts")
 	// NodeHostPaths reports what a node has at host paths, and whether it has devices and IP addresses.
 	NodeHostPaths = newEndpoint[HostPaths, map[string]state.Finding](
@@ -53,8 +53,8 @@ type DataStatus struct {
 
 // MountChanges is the input of [NodeMountChanges] and [NodeMountFindings].
 type MountChanges struct {
-	Source  string                  `json:"source"`
-	Changes []reconcile.MountChange `json:"changes"`
+	Source  string             `json:"source"`
+	Changes []data.MountChange `json:"changes"`
 }
 
 // HostPaths is the input of [NodeHostPaths].

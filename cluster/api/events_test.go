@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"testing"
 
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/gc"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -82,7 +82,7 @@ func TestEventsReportAGap(t *testing.T) {
 	if hasGap(EventQuery{After: "1"}) {
 		t.Error("a gap is reported before garbage collection")
 	}
-	f.apply(t, slices.Concat(reconcile.Collect(f.View()).Items...)...)
+	f.apply(t, slices.Concat(gc.Collect(f.View()).Items...)...)
 	for q, want := range map[EventQuery]bool{
 		{After: "1"}:                     true,
 		{After: state.EventKey(noon, 0)}: true,

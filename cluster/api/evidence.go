@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/status/verdict"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -15,19 +15,19 @@ import (
 // Evidence is everything that concerns are derived from. Its times are wall times.
 type Evidence struct {
 	Now        time.Time
-	Stacks     []reconcile.StackStatus
+	Stacks     []status.StackStatus
 	Sources    []SourceStatus
 	Nodes      []NodeInfo
 	Conditions []state.Reason // outages of the whole cluster
 	Notices    []Notice
-	Network    []reconcile.NetworkNotice
+	Network    []status.NetworkNotice
 }
 
 // EvidenceIn returns the evidence in a view. It lacks the quorum and the notices of features.
 func EvidenceIn(v *state.View, now time.Time) Evidence {
 	st, _ := statusOf(v, Caller{}, "") // only a named stack can fail
 	return Evidence{
-		Now: now, Stacks: st.Stacks, Sources: st.Sources, Nodes: nodesOf(v), Network: reconcile.NetworkNotices(v),
+		Now: now, Stacks: st.Stacks, Sources: st.Sources, Nodes: nodesOf(v), Network: status.NetworkNotices(v),
 	}
 }
 
@@ -61,19 +61,19 @@ func Assess(v *state.View, e Evidence) ([]Concern, []Verdict) {
 
 // VerdictIn returns the verdict on one stack. The backend supplies the notices of features, and may be nil.
 func VerdictIn(v *state.View, backend Backend, stack string) Verdict {
-	_, verdicts := Assess(v, Evidence{Stacks: []reconcile.StackStatus{*stackStatus(v, stack)}, Notices: noticesOf(v, backend)})
+	_, verdicts := Assess(v, Evidence{Stacks: []status.StackStatus{*stackStatus(v, stack)}, Notices: noticesOf(v, backend)})
 	return verdicts[0]
 }
 
 // stackStatus has only the name if the stack does not exist.
-func stackStatus(v *state.View, name string) *reconcile.StackStatus {
-	status, _ := reconcile.StatusOf(v, name)
+func stackStatus(v *state.View, name string) *status.StackStatus {
+	status, _ := status.OfStack(v, name)
 	status.Name = name
 	return &status
 }
 
-func (st Status) find(stack string) *reconcile.StackStatus {
-	if i := slices.IndexFunc(st.Stacks, func(s reconcile.StackStatus) bool { return s.Name == stack }); i >= 0 {
+func (st Status) find(stack string) *status.StackStatus {
+	if i := slices.IndexFunc(st.Stacks, func(s status.StackStatus) bool { return s.Name == stack }); i >= 0 {
 		return &st.Stacks[i]
 	}
 	return nil

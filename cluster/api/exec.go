@@ -10,7 +10,7 @@ import (
 
 	"github.com/mattn/go-shellwords"
 
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/operate"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -41,7 +41,7 @@ func (r ExecRequest) LogID() string {
 }
 
 // Overrides validates the request, and returns what it changes in the container. For exec, that is only the user.
-func (r ExecRequest) Overrides() (*reconcile.Overrides, error) {
+func (r ExecRequest) Overrides() (*operate.Overrides, error) {
 	if r.WorkingDir != "" && !path.IsAbs(r.WorkingDir) {
 		return nil, Invalidf("the working directory %.100q must be an absolute path", r.WorkingDir)
 	}
@@ -49,9 +49,9 @@ func (r ExecRequest) Overrides() (*reconcile.Overrides, error) {
 		return nil, Invalidf("a variable lacks its name or value; write KEY=VALUE")
 	}
 	if !r.Run {
-		return &reconcile.Overrides{Container: r.Container, User: r.User}, nil
+		return &operate.Overrides{Container: r.Container, User: r.User}, nil
 	}
-	o := &reconcile.Overrides{Command: r.Command, Env: r.Env, User: r.User, WorkingDir: r.WorkingDir}
+	o := &operate.Overrides{Command: r.Command, Env: r.Env, User: r.User, WorkingDir: r.WorkingDir}
 	if r.Entrypoint != nil {
 		parser := shellwords.NewParser() // as in Docker Compose
 		words, err := parser.Parse(*r.Entrypoint)

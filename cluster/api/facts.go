@@ -5,9 +5,12 @@ import (
 	"strings"
 	"time"
 
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/data"
+	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/reconcile/team"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -83,7 +86,7 @@ func (c calendar) outcome(o state.Outcome) state.Outcome {
 }
 
 // stack converts all times in a stack's status to wall time.
-func (c calendar) stack(s reconcile.StackStatus) reconcile.StackStatus {
+func (c calendar) stack(s status.StackStatus) status.StackStatus {
 	s.Outcome = c.outcome(s.Outcome)
 	s.DownSince = c.wall(s.DownSince)
 	s.LastErrors = c.wall(s.LastErrors)
@@ -112,11 +115,11 @@ func (c calendar) stack(s reconcile.StackStatus) reconcile.StackStatus {
 // A source's status concerns all its stacks, so it is omitted for callers that are limited to some.
 func statusOf(v *state.View, c Caller, stack string) (Status, error) {
 	clocks := calendarOf(v)
-	st := Status{Index: v.Index, At: clocks.wall(v.At), Only: c.Stacks, Sources: []SourceStatus{}, Stacks: []reconcile.StackStatus{}}
+	st := Status{Index: v.Index, At: clocks.wall(v.At), Only: c.Stacks, Sources: []SourceStatus{}, Stacks: []status.StackStatus{}}
 	sources := c.visibleSources(v)
 	if stack == "" {
 		st.Sources = sources
-		for _, one := range reconcile.Statuses(v) {
+		for _, one := range status.All(v) {
 			if c.sees(one.Name) {
 				st.Stacks = append(st.Stacks, clocks.stack(whole(one)))
 			}
@@ -126,7 +129,7 @@ func statusOf(v *state.View, c Caller, stack string) (Status, error) {
 	if err := c.reach(stack); err != nil {
 		return st, err
 	}
-	one, ok := reconcile.StatusOf(v, stack)
+	one, ok := status.OfStack(v, stack)
 	if !ok {
 		return st, c.noStack(v, stack)
 	}
@@ -140,9 +143,9 @@ func statusOf(v *state.View, c Caller, stack string) (Status, error) {
 }
 
 // whole replaces a nil list of services with an empty one, so that clients never get null.
-func whole(s reconcile.StackStatus) reconcile.StackStatus {
+func whole(s status.StackStatus) status.StackStatus {
 	if s.Services == nil {
-		s.Services = []reconcile.ServiceStatus{}
+		s.Services = []status.ServiceStatus{}
 	}
 	return s
 }
@@ -224,7 +227,7 @@ func historyOf(v *state.View, c Caller, stack string) (StackHistory, error) {
 
 // outcomesOf lists the outcomes of a stack's applied revisions, newest first.
 func outcomesOf(s state.Stack) []state.Outcome {
-	if all := reconcile.Deployments(s); len(all) > 0 && all[0].Kind != state.RolledBack {
+	if all := deployment.All(s); len(all) > 0 && all[0].Kind != state.RolledBack {
 		return slices.Clone(all) // a rollback has its own entry only once it has ended
 	}
 	out := []state.Outcome{}
@@ -243,9 +246,9 @@ func volumesOf(v *state.View, c Caller) []VolumeInfo {
 		svc, _ := v.Services.Get(state.ServiceKey(e.Value.Stack, e.Value.Service))
 		spec, _ := v.Specs.Get(svc.Value.Target)
 		// The stored flag changes only when a service is pruned or a task is created.
-		e.Value.Orphan = !reconcile.IsVolumeUsed(v, e.Value)
+		e.Value.Orphan = !volumes.IsUsed(v, e.Value)
 		out = append(out, VolumeInfo{
-			Key: k, Copy: reconcile.RoleOf(v, e.Value), Volume: e.Value, Path: volumePath(v, e.Value), NodeName: nodeName(v, e.Value.Node),
+			Key: k, Copy: data.RoleOf(v, e.Value), Volume: e.Value, Path: volumePath(v, e.Value), NodeName: nodeName(v, e.Value.Node),
 			Since: clocks.wall(e.At), PerTask: e.Value.Kind == manifest.MountAnonymous && spec.Value.Service.Stateful,
 			Edited: strings.Join(editedFiles(v, e.Value), ", "),
 		})

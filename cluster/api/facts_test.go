@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -104,9 +104,9 @@ func TestOutageKeepsEarlierTimes(t *testing.T) {
 		f.apply(t,
 			state.Set(state.EventKey(deployed, 0), state.Event{Time: deployed, Kind: "finish"}),
 			state.Set(state.EventKey(resumed, 0), state.Event{Time: resumed.Add(test.outage), Kind: test.kind}))
-		got := calendarOf(f.View()).stack(reconcile.StackStatus{
+		got := calendarOf(f.View()).stack(status.StackStatus{
 			Outcome:  state.Outcome{Ended: test.outcome},
-			Services: []reconcile.ServiceStatus{{Tasks: []reconcile.TaskStatus{{Since: test.runEnd}, {Since: resumed}}}},
+			Services: []status.ServiceStatus{{Tasks: []status.TaskStatus{{Since: test.runEnd}, {Since: resumed}}}},
 		})
 		tasks := got.Services[0].Tasks
 		if !got.Outcome.Ended.Equal(test.outcome) || !tasks[0].Since.Equal(test.runEnd) {

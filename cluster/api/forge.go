@@ -7,7 +7,7 @@ import (
 	"reflect"
 
 	"github.com/gitopsd/gitopsd/cluster/status/verdict"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -113,5 +113,5 @@ func (p Preview) MaskSecrets() { maskSteps(p.Steps) }
 
 // StartsEmpty reports whether the note is about data that the plan creates, and not about data that it leaves behind.
 func (d DataNote) StartsEmpty() bool {
-	return reconcile.DataNote{Message: d.Message, Effect: d.Effect}.StartsEmpty()
+	return accept.DataNote{Message: d.Message, Effect: d.Effect}.StartsEmpty()
 }

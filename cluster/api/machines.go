@@ -4,8 +4,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -117,7 +118,7 @@ func (p Preview) OnNode(node string) Preview {
 		isElsewhere[location.Name] = !location.concerns(node)
 	}
 	isOtherProblem := func(problem manifest.Problem) bool { return isElsewhere[problem.Stack] }
-	p.Steps = without(p.Steps, func(s reconcile.Step) bool { return isElsewhere[s.Stack] })
+	p.Steps = without(p.Steps, func(s plan.Step) bool { return isElsewhere[s.Stack] })
 	p.Problems = without(p.Problems, isOtherProblem)
 	p.Findings = without(p.Findings, isOtherProblem)
 	p.Known = without(p.Known, isOtherProblem)
@@ -147,7 +148,7 @@ func (st Status) OnNode(node string) Status {
 	for i := range st.Stacks {
 		isElsewhere[st.Stacks[i].Name] = !isOnNode(&st.Stacks[i], node)
 	}
-	st.Stacks = without(st.Stacks, func(s reconcile.StackStatus) bool { return isElsewhere[s.Name] })
+	st.Stacks = without(st.Stacks, func(s status.StackStatus) bool { return isElsewhere[s.Name] })
 	st.Verdicts = without(st.Verdicts, func(v Verdict) bool { return isElsewhere[v.Stack] })
 	st.Concerns = without(st.Concerns, func(c Concern) bool {
 		return isElsewhere[c.Stack] || c.Kind == ConcernNode && c.Node != node
@@ -164,7 +165,7 @@ func (st Status) OnNode(node string) Status {
 
 // isOnNode reports whether a stack is listed for a node, waits for it, or has a task there. An unlisted stack without
 // tasks could be on any.
-func isOnNode(s *reconcile.StackStatus, node string) bool {
+func isOnNode(s *status.StackStatus, node string) bool {
 	hasTasks := false
 	for i := range s.Services {
 		for _, task := range s.Services[i].Tasks {

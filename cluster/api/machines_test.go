@@ -5,14 +5,15 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-func waitingStack(name, node string) reconcile.StackStatus {
-	return reconcile.StackStatus{
-		Name: name, Node: node, AbsentNode: node, Sync: reconcile.OutOfSync, Health: reconcile.Missing,
+func waitingStack(name, node string) status.StackStatus {
+	return status.StackStatus{
+		Name: name, Node: node, AbsentNode: node, Sync: status.OutOfSync, Health: status.Missing,
 		Reasons: []state.Reason{{ID: state.ReasonNodeAbsent, Message: "waits for node " + node}},
 	}
 }
@@ -22,7 +23,7 @@ func TestAbsentNodeIsReportedOnce(t *testing.T) {
 	nodes[0].Name = "nas"
 	nodes[1].Name = "pi"
 	nodes[1].Gone = &state.Gone{}
-	st := Status{Stacks: []reconcile.StackStatus{
+	st := Status{Stacks: []status.StackStatus{
 		waitingStack("blog", "vps"), waitingStack("dns", "pi"), waitingStack("wiki", "vps"), {Name: "media", Node: "nas", Ready: true},
 	}}
 	st.Concerns = Concerns(Evidence{Stacks: st.Stacks, Nodes: nodes})
@@ -52,9 +53,9 @@ func TestPlanShowsMachines(t *testing.T) {
 	}}
 	b.Found = []manifest.FoundStack{{Name: "broken", Dir: "broken", Node: "vps"}}
 	b.Problems = []manifest.Problem{{Severity: manifest.Error, Stack: "broken"}}
-	var steps []reconcile.Step
+	var steps []plan.Step
 	for _, stack := range []string{"blog", "logs", "media"} {
-		steps = append(steps, reconcile.Step{Action: reconcile.ActCreate, Stack: stack})
+		steps = append(steps, plan.Step{Action: plan.ActCreate, Stack: stack})
 	}
 	p := PreviewOf(state.New().View(), b, steps)
 	for i, want := range []string{"Overlay networks stay cluster-wide: mesh.", "Routes stay cluster-wide: blog.test.", ": logs."} {

@@ -4,7 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -12,7 +12,7 @@ import (
 const stars = "***"
 
 // maskSteps hides the values of fields that are named like a secret, in place.
-func maskSteps(steps []reconcile.Step) {
+func maskSteps(steps []plan.Step) {
 	for i := range steps {
 		for j, c := range steps[i].Fields {
 			steps[i].Fields[j] = maskChange(c)

@@ -8,8 +8,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 )
 
 // metrics exports the cluster state to Prometheus. It reads the View at each scrape, so it always agrees with the
@@ -169,7 +169,7 @@ func (m *metrics) collectCluster(v *state.View, gauge func(*prometheus.Desc, int
 	}
 }
 
-func collectStack(v *state.View, st reconcile.StackStatus, gauge func(*prometheus.Desc, int, ...string)) {
+func collectStack(v *state.View, st status.StackStatus, gauge func(*prometheus.Desc, int, ...string)) {
 	reason, ready := "", 0
 	if len(st.Reasons) > 0 {
 		reason = st.Reasons[0].ID

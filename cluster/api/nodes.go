@@ -11,7 +11,9 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/internal/clip"
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -110,7 +112,7 @@ func nodesOf(v *state.View) []NodeInfo {
 		}
 		out[i].Tasks = append(out[i].Tasks, id)
 		if r, _ := v.Reports.Get(id); r.Value.Phase == state.PhaseGone ||
-			(reconcile.TaskStatus{Report: r.Value}).Over() {
+			(status.TaskStatus{Report: r.Value}).Over() {
 			out[i].FinishedTasks++
 		}
 		if !t.Value.Ended.IsZero() { // the scheduler has released its reservations
@@ -122,7 +124,7 @@ func nodesOf(v *state.View) []NodeInfo {
 			out[i].ReservedMemory += c.Resources.ReserveMemory
 		}
 	}
-	for _, fault := range reconcile.OverlayFaults(v) {
+	for _, fault := range status.OverlayFaults(v) {
 		for i := range out {
 			if out[i].Name == fault.From && len(out[i].Unreachable) > 0 {
 				out[i].OverlayFaults = append(out[i].OverlayFaults, fault.Reason)
@@ -264,7 +266,7 @@ func ChangeNode(v *state.View, op Operation) (id string, next state.Node, messag
 	}
 	message = fmt.Sprintf(message, subject)
 	if op.Kind == OpNodeDrain {
-		impact := reconcile.DrainImpact(v, id, reconcile.Now{Log: v.At, Wall: WallTime(v, v.At)})
+		impact := reconcile.DrainImpact(v, id, plan.Now{Log: v.At, Wall: WallTime(v, v.At)})
 		message = clip.Marked(strings.Join(append([]string{message}, impact...), " "), maxDrainMessage)
 	}
 	return id, next, message, nil

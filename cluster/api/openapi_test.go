@@ -23,7 +23,7 @@ import (
 	"github.com/santhosh-tekuri/jsonschema/v6"
 
 	"github.com/gitopsd/gitopsd/fixtures/golden"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -347,7 +347,7 @@ func newCompleteBackend(t *testing.T) completeBackend {
 }
 
 func (completeBackend) PlanRevision(context.Context, string, string) (Preview, error) {
-	return Preview{Steps: []reconcile.Step{{Fields: []manifest.Change{{}}}}, Hardening: []Hardening{{}}}, nil
+	return Preview{Steps: []plan.Step{{Fields: []manifest.Change{{}}}}, Hardening: []Hardening{{}}}, nil
 }
 
 func (completeBackend) TestSource(context.Context, SourceSpec) (SourceReport, error) {

@@ -6,8 +6,8 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/status/explain"
 	"github.com/gitopsd/gitopsd/cluster/status/verdict"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 )
 
 // Routes that summarize the cluster.
@@ -16,7 +16,7 @@ var (
 		"Get the caller's name, role and permitted operations")
 	GetOverview = newEndpoint[struct{}, Overview]("GET /v1/overview", RoleViewer, stackScope,
 		"Get the status of all stacks without their services and tasks")
-	ListJobs = newEndpoint[StackQuery, []reconcile.ServiceStatus]("GET /v1/jobs", RoleViewer, stackScope,
+	ListJobs = newEndpoint[StackQuery, []status.ServiceStatus]("GET /v1/jobs", RoleViewer, stackScope,
 		"List jobs with their runs")
 	GetExplanation = newEndpoint[ExplainQuery, explain.Entry]("GET /v1/explain", RoleViewer, stackScope,
 		"Explain a reason ID")
@@ -77,16 +77,16 @@ type Overview struct {
 
 // StackSummary is one row of an [Overview].
 type StackSummary struct {
-	Name         string           `json:"name"`
-	Source       string           `json:"source"`
-	Node         string           `json:"node,omitempty"` // for which it is listed
-	Sync         reconcile.Sync   `json:"sync"`
-	Health       reconcile.Health `json:"health"`
-	Outcome      state.Outcome    `json:"outcome"`
-	Reasons      []state.Reason   `json:"reasons,omitempty"`
-	ReadyTasks   int              `json:"readyTasks"` // jobs are not counted
-	DesiredTasks int              `json:"desiredTasks"`
-	Label        string           `json:"label,omitempty"` // see [LabelOf]
+	Name         string         `json:"name"`
+	Source       string         `json:"source"`
+	Node         string         `json:"node,omitempty"` // for which it is listed
+	Sync         status.Sync    `json:"sync"`
+	Health       status.Health  `json:"health"`
+	Outcome      state.Outcome  `json:"outcome"`
+	Reasons      []state.Reason `json:"reasons,omitempty"`
+	ReadyTasks   int            `json:"readyTasks"` // jobs are not counted
+	DesiredTasks int            `json:"desiredTasks"`
+	Label        string         `json:"label,omitempty"` // see [LabelOf]
 }
 
 func overviewOf(_ context.Context, r Reader, _ struct{}) (Overview, error) {
@@ -112,10 +112,10 @@ func overviewOf(_ context.Context, r Reader, _ struct{}) (Overview, error) {
 	return o, err
 }
 
-func jobsOf(_ context.Context, r Reader, q StackQuery) ([]reconcile.ServiceStatus, error) {
-	status, err := r.Status(q.Stack)
-	jobs := []reconcile.ServiceStatus{}
-	for _, stack := range status.Stacks {
+func jobsOf(_ context.Context, r Reader, q StackQuery) ([]status.ServiceStatus, error) {
+	st, err := r.Status(q.Stack)
+	jobs := []status.ServiceStatus{}
+	for _, stack := range st.Stacks {
 		for _, svc := range stack.Services {
 			if verdict.IsJob(&svc) {
 				jobs = append(jobs, svc)

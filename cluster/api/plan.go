@@ -7,7 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/accept"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -18,7 +19,7 @@ import (
 // and the daemon substitutes the real values and compares. What neither can compare is a step of the plan.
 
 // ActUnknown is the action of a step about a stack that may or may not change.
-const ActUnknown reconcile.Action = "unknown"
+const ActUnknown plan.Action = "unknown"
 
 // Reasons that only plans give.
 const (
@@ -32,7 +33,7 @@ const (
 const NoteOlderImage = " returns to an older image"
 
 // PreviewOf returns the plan of a bundle with the given steps, before policy and the cluster add their findings.
-func PreviewOf(v *state.View, b *manifest.Bundle, steps []reconcile.Step) Preview {
+func PreviewOf(v *state.View, b *manifest.Bundle, steps []plan.Step) Preview {
 	p := Preview{
 		Source: b.Source, Revision: b.Revision, Steps: steps, Problems: slices.Clone(b.Problems), Summary: Summarize(steps),
 	}
@@ -41,7 +42,7 @@ func PreviewOf(v *state.View, b *manifest.Bundle, steps []reconcile.Step) Previe
 			p.Compose = append(p.Compose, b.Stacks[i].Name)
 		}
 	}
-	for _, d := range reconcile.Data(v, b) {
+	for _, d := range accept.Data(v, b) {
 		p.Data = append(p.Data, DataNote{
 			Stack: d.Stack, Name: d.Name, Kind: string(d.Kind), Node: d.Node, Message: d.Message, Effect: d.Effect,
 		})
@@ -56,7 +57,7 @@ func StandIn(set manifest.VariableSet, name string) string {
 }
 
 // UncomparedStep returns the step for secrets of a stack whose new values are unknown.
-func UncomparedStep(source, stack string, secrets []manifest.Secret) reconcile.Step {
+func UncomparedStep(source, stack string, secrets []manifest.Secret) plan.Step {
 	var names []string
 	for _, s := range secrets {
 		switch key, isDerived := strings.CutPrefix(s.Key, manifest.SealedPrefix); {
@@ -68,8 +69,8 @@ func UncomparedStep(source, stack string, secrets []manifest.Secret) reconcile.S
 			names = append(names, "secret "+key)
 		}
 	}
-	return reconcile.Step{
-		Action: ActUnknown, Cause: reconcile.CauseRevision, Source: source, Stack: stack,
+	return plan.Step{
+		Action: ActUnknown, Cause: plan.CauseRevision, Source: source, Stack: stack,
 		Reason: state.Reason{ID: ReasonUncompared, Message: "tasks may be replaced, because these were not compared: " +
 			state.ListSome(names)}.Advise("push to a branch and run `gitopsctl plan --revision BRANCH`"),
 	}
@@ -192,8 +193,8 @@ func suppliedSecrets(s *manifest.Stack) []manifest.Secret {
 }
 
 // withUncompared completes the steps from a daemon that was sent no secrets. Up to 0.3.0, it takes them as unchanged.
-func withUncompared(p Preview, b *manifest.Bundle) []reconcile.Step {
-	steps := without(p.Steps, func(s reconcile.Step) bool { return s.Reason.ID == ReasonUncompared && s.Stack != "" })
+func withUncompared(p Preview, b *manifest.Bundle) []plan.Step {
+	steps := without(p.Steps, func(s plan.Step) bool { return s.Reason.ID == ReasonUncompared && s.Stack != "" })
 	for i := range b.Stacks {
 		if secrets := suppliedSecrets(&b.Stacks[i]); len(secrets) > 0 && !IsSettled(steps, b.Stacks[i].Name) {
 			steps = append(steps, UncomparedStep(p.Source, b.Stacks[i].Name, secrets))
@@ -203,9 +204,9 @@ func withUncompared(p Preview, b *manifest.Bundle) []reconcile.Step {
 }
 
 // IsSettled reports whether the steps create, block or fail a stack as a whole, so that its secrets do not matter.
-func IsSettled(steps []reconcile.Step, stack string) bool {
-	return slices.ContainsFunc(steps, func(s reconcile.Step) bool {
-		isFinal := s.Action == reconcile.ActCreate || s.Action == reconcile.ActBlock || s.Action == reconcile.ActFail
+func IsSettled(steps []plan.Step, stack string) bool {
+	return slices.ContainsFunc(steps, func(s plan.Step) bool {
+		isFinal := s.Action == plan.ActCreate || s.Action == plan.ActBlock || s.Action == plan.ActFail
 		return isFinal && s.Service == "" && (s.Stack == stack || s.Stack == "")
 	})
 }
@@ -247,7 +248,7 @@ func (s *Server) planBundle(ctx context.Context, req *wireBundle) (any, error) {
 	for i := range p.Steps {
 		// An older client counts only the actions that it knows, and would print that nothing changes.
 		if p.Steps[i].Action == ActUnknown && p.Steps[i].Stack != "" && req.Secrets == nil {
-			p.Steps[i].Action = reconcile.ActReplace
+			p.Steps[i].Action = plan.ActReplace
 		}
 	}
 	return finish(caller.withNewStacks(s.cfg.Backend.View(), p), p), err

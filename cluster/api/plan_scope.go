@@ -4,7 +4,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/accept"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -17,7 +18,7 @@ func finish(c Caller, p Preview) Preview {
 	maskSteps(p.Steps)
 	p.Summary = Summarize(p.Steps)
 	if p.Steps == nil {
-		p.Steps = []reconcile.Step{}
+		p.Steps = []plan.Step{}
 	}
 	return p
 }
@@ -26,8 +27,8 @@ func finish(c Caller, p Preview) Preview {
 // until it is listed here.
 func (c Caller) visiblePreview(p Preview) Preview {
 	isOwner := c.ownsSource(p.Source)
-	isHiddenStep := func(st reconcile.Step) bool {
-		isAboutSource := st.Stack == "" || st.Reason.ID == reconcile.ReasonOwned
+	isHiddenStep := func(st plan.Step) bool {
+		isAboutSource := st.Stack == "" || st.Reason.ID == accept.ReasonOwned
 		return !c.sees(st.Stack) && (!isOwner || !isAboutSource)
 	}
 	// A problem of the whole revision has no stack and blocks all of them, so every caller sees it.

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -40,7 +40,7 @@ func TestOlderClientCountsUncomparedSecrets(t *testing.T) {
 	f := newFake()
 	f.shop(t)
 	f.plan = func(b *manifest.Bundle) (Preview, error) {
-		return Preview{Steps: []reconcile.Step{UncomparedStep("home", "shop", b.Stacks[0].Secrets)}}, nil
+		return Preview{Steps: []plan.Step{UncomparedStep("home", "shop", b.Stacks[0].Secrets)}}, nil
 	}
 	c := serve(t, f)
 	for want, secrets := range map[Summary]map[string]map[string][]byte{{Replace: 1}: nil, {Unknown: 1}: {}} {

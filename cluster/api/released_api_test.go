@@ -4,8 +4,8 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -74,7 +74,7 @@ func _() {
 	is[bool](new(api.Verdict).IsConfirming)
 	is[bool](new(api.Verdict).IsSettled)
 	is[func() bool](new(api.Verdict).Works)
-	is[func(reconcile.StackStatus, reconcile.ServiceStatus) (api.Ending, state.Reason)](new(api.Verdict).OfService)
+	is[func(status.StackStatus, status.ServiceStatus) (api.Ending, state.Reason)](new(api.Verdict).OfService)
 	isComparable[api.Verdict]()
 
 	is[string](new(api.Notice).Stack)

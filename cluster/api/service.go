@@ -5,7 +5,7 @@ import (
 	"encoding/json"
 	"strings"
 
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/operate"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -108,7 +108,7 @@ func serviceActions(v *state.View, stack, name string) (kinds []OperationKind) {
 	case !target.Job():
 		kinds = append(kinds, OpRestart)
 	default:
-		if _, _, err := reconcile.RunJob(v, stack, name, "", state.Reason{}, v.At); err == nil {
+		if _, _, err := operate.RunJob(v, stack, name, "", state.Reason{}, v.At); err == nil {
 			kinds = append(kinds, OpJobRun)
 		}
 	}

@@ -6,7 +6,8 @@ import (
 	"net/netip"
 	"strings"
 
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/discovery"
+	"github.com/gitopsd/gitopsd/reconcile/sites"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -15,7 +16,7 @@ var (
 	CheckSites = newAction("site.check", RoleOperator, stackScope, validateSiteCheck)
 	ListSites  = newEndpoint[struct{}, []SiteInfo]("GET /v1/sites", RoleViewer, stackScope,
 		"List the sites of all stacks, with their links and last answers")
-	RequestSite = newEndpoint[reconcile.SiteRequest, state.SiteAnswer]("POST /v1/node/site", roleNode, clusterScope,
+	RequestSite = newEndpoint[discovery.Request, state.SiteAnswer]("POST /v1/node/site", roleNode, clusterScope,
 		"Request a site from a task of one node")
 	ProbeSite = newEndpoint[SiteProbe, SiteProbeResult]("POST /v1/node/site-probe", roleNode, clusterScope,
 		"Request a site from a task of one node, and describe its certificate")
@@ -28,14 +29,14 @@ var (
 
 // SiteProbe is the request of [ProbeSite].
 type SiteProbe struct {
-	Request reconcile.SiteRequest `json:"request"`
-	Mode    reconcile.SiteMode    `json:"mode,omitempty"`
+	Request discovery.Request `json:"request"`
+	Mode    sites.Mode        `json:"mode,omitempty"`
 }
 
 // SiteProbeResult is the response of [ProbeSite]. The answer to a handshake is "idle".
 type SiteProbeResult struct {
-	Answer      state.SiteAnswer           `json:"answer"`
-	Certificate *reconcile.PeerCertificate `json:"certificate,omitempty"`
+	Answer      state.SiteAnswer   `json:"answer"`
+	Certificate *sites.Certificate `json:"certificate,omitempty"`
 }
 
 // SiteCheck is the payload of [CheckSites].

@@ -7,8 +7,12 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/status/verdict"
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/forecast"
+	"github.com/gitopsd/gitopsd/reconcile/operate"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -37,7 +41,7 @@ type CommitInfo struct {
 
 // StackDetail is the status of a stack together with its structure.
 type StackDetail struct {
-	reconcile.StackStatus
+	status.StackStatus
 	Details map[string]ServiceDetail `json:"details"` // by service
 	Pinned  bool                     `json:"pinned,omitempty"`
 	Notices []state.Reason           `json:"notices,omitempty"` // of this stack only
@@ -97,8 +101,8 @@ func stackDetailOf(_ context.Context, r Reader, q StackQuery) (StackDetail, erro
 	if err != nil {
 		return StackDetail{}, err
 	}
-	status, _ := reconcile.StatusOf(v, q.Stack)
-	st := Status{Stacks: []reconcile.StackStatus{calendarOf(v).stack(whole(status))}}
+	stackStatus, _ := status.OfStack(v, q.Stack)
+	st := Status{Stacks: []status.StackStatus{calendarOf(v).stack(whole(stackStatus))}}
 	r.addConcerns(v, &st, true)
 	r.caller.Stacks = []string{q.Stack} // limits the pending plan to this stack
 	d := StackDetail{
@@ -108,7 +112,7 @@ func stackDetailOf(_ context.Context, r Reader, q StackQuery) (StackDetail, erro
 		WantedCommit: stack.Wanted.Revision.Commit,
 		Concerns:     st.Concerns,
 		Causes:       Causes(st.Concerns),
-		Label:        LabelOf(&status),
+		Label:        LabelOf(&stackStatus),
 		CanResume:    stack.Suspended != nil,
 	}
 	for _, o := range stack.History {
@@ -164,7 +168,7 @@ func rolloutOperations(v *state.View, stack, name string, svc state.Service) (ac
 	if svc.Step == "" {
 		return nil
 	}
-	if len(reconcile.Abort(v, stack, name, state.Reason{}, v.At)) > 0 {
+	if len(operate.Abort(v, stack, name, state.Reason{}, v.At)) > 0 {
 		accepted = append(accepted, OpAbort)
 	}
 	if trial := svc; rollout.Pause(&trial, state.Reason{}) {
@@ -193,7 +197,7 @@ func mountedData(svc *manifest.Service) (names []string) {
 }
 
 func (r Reader) previewRelease(v *state.View, stack state.Stack, to state.Applied) (Preview, error) {
-	steps, err := reconcile.Back(v, stack.Name, to, reconcile.Now{Log: v.At, Wall: WallTime(v, v.At)})
+	steps, err := forecast.Back(v, stack.Name, to, plan.Now{Log: v.At, Wall: WallTime(v, v.At)})
 	preview := Preview{Source: stack.Source, Revision: to.Revision, Steps: steps}
 	if RunsCompose(v, stack.Name) {
 		preview.Compose = []string{stack.Name}
@@ -213,7 +217,7 @@ func planRollback(_ context.Context, r Reader, q RollbackQuery) (Preview, error)
 	if err != nil {
 		return Preview{}, err
 	}
-	if o, found := reconcile.RollbackTarget(v, stack, q.Revision); found {
+	if o, found := operate.RollbackTarget(v, stack, q.Revision); found {
 		return r.previewRelease(v, stack, state.Applied{Revision: o.Revision, Release: o.Release})
 	}
 	return Preview{}, Conflictf("%s has no such earlier revision; see `gitopsctl history %s`", q.Stack, q.Stack)
@@ -230,5 +234,5 @@ func planDrain(_ context.Context, r Reader, q DrainQuery) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	return append([]string{}, reconcile.DrainImpact(v, id, reconcile.Now{Log: v.At, Wall: WallTime(v, v.At)})...), nil
+	return append([]string{}, reconcile.DrainImpact(v, id, plan.Now{Log: v.At, Wall: WallTime(v, v.At)})...), nil
 }

@@ -10,9 +10,13 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/internal/clip"
 	"github.com/gitopsd/gitopsd/policy/model"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/autoscale"
+	"github.com/gitopsd/gitopsd/reconcile/data"
+	"github.com/gitopsd/gitopsd/reconcile/operate"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/reconcile/team"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -113,7 +117,7 @@ type Operation struct {
 	// Deployment is that of a concern's step. The operation fails if Stack has had another one since.
 	Deployment string `json:"deployment,omitempty"`
 	// Overrides are those of an exec session, for policy. They are not stored.
-	Overrides *reconcile.Overrides `json:"overrides,omitempty"`
+	Overrides *operate.Overrides `json:"overrides,omitempty"`
 	// Payload holds the parameters of an [Action].
 	Payload Payload `json:"payload,omitzero"`
 }
@@ -292,7 +296,7 @@ func (r SourceReport) OK() bool { return len(r.Steps) > 0 && r.Steps[len(r.Steps
 type Preview struct {
 	Source   string            `json:"source"`
 	Revision manifest.Revision `json:"revision,omitzero"`
-	Steps    []reconcile.Step  `json:"steps"`
+	Steps    []plan.Step       `json:"steps"`
 	// Problems are of the files; Findings are policy's. An error among them is of a stack that would be Failed or Blocked.
 	Problems []manifest.Problem `json:"problems,omitempty"`
 	Findings []manifest.Problem `json:"findings,omitempty"`
@@ -341,7 +345,7 @@ type DataNote struct {
 	Node    string `json:"node,omitempty"`
 	Message string `json:"message"`
 	// Effect is starts-empty or left-behind.
-	Effect reconcile.DataEffect `json:"effect,omitempty"`
+	Effect accept.DataEffect `json:"effect,omitempty"`
 }
 
 // Summary counts the steps of a plan.
@@ -360,27 +364,27 @@ type Summary struct {
 }
 
 // Summarize counts the steps of a plan.
-func Summarize(steps []reconcile.Step) Summary {
+func Summarize(steps []plan.Step) Summary {
 	var s Summary
 	for _, step := range steps {
 		switch step.Action {
-		case reconcile.ActCreate, reconcile.ActStart:
+		case plan.ActCreate, plan.ActStart:
 			s.Create++
-		case reconcile.ActReplace, reconcile.ActRollback:
+		case plan.ActReplace, plan.ActRollback:
 			s.Replace++
-		case reconcile.ActUpdate:
+		case plan.ActUpdate:
 			s.Update++
-		case reconcile.ActStop:
+		case plan.ActStop:
 			s.Stop++
-		case reconcile.ActRemove:
+		case plan.ActRemove:
 			s.Remove++
-		case reconcile.ActBlock:
+		case plan.ActBlock:
 			s.Blocked++
-		case reconcile.ActFail:
+		case plan.ActFail:
 			s.Failed++
-		case reconcile.ActWait:
+		case plan.ActWait:
 			s.Waiting++
-		case reconcile.ActRefuse:
+		case plan.ActRefuse:
 			s.Refused++
 		case ActUnknown:
 			s.Unknown++
@@ -506,11 +510,11 @@ type Version struct {
 
 // Status is the answer to `gitopsctl status`.
 type Status struct {
-	Index   uint64                  `json:"index"`
-	At      time.Time               `json:"at,omitzero"`    // by the clocks
-	Only    []string                `json:"only,omitempty"` // stacks that the caller is for: what others there are is not told. Empty = all are told
-	Sources []SourceStatus          `json:"sources"`
-	Stacks  []reconcile.StackStatus `json:"stacks"`
+	Index   uint64               `json:"index"`
+	At      time.Time            `json:"at,omitzero"`    // by the clocks
+	Only    []string             `json:"only,omitempty"` // stacks that the caller is for: what others there are is not told. Empty = all are told
+	Sources []SourceStatus       `json:"sources"`
+	Stacks  []status.StackStatus `json:"stacks"`
 	// Concerns lists everything that is not as it should be, most serious first. Older daemons omit it.
 	Concerns []Concern `json:"concerns"`
 	// Verdicts has the verdict on each stack. Read it with [Status.VerdictOf].
@@ -571,7 +575,7 @@ type VolumeInfo struct {
 	// PerTask marks a volume of a stateful service, which has one copy for each task.
 	PerTask bool `json:"perTask,omitempty"`
 	// Copy is set if the volume has separate copies on several nodes: split, chosen or rejected.
-	Copy reconcile.CopyRole `json:"copy,omitempty"`
+	Copy data.CopyRole `json:"copy,omitempty"`
 	// Edited names a few of the committed files that were changed in a repository mount, binary ones first.
 	Edited string `json:"edited,omitempty"`
 }

@@ -6,8 +6,9 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/disk/volume"
 	"github.com/gitopsd/gitopsd/cluster/internal/clip"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -56,7 +57,7 @@ func editedFiles(v *state.View, vol state.Volume) []string {
 		return nil
 	}
 	source := strings.TrimPrefix(vol.Name, vol.Stack+"/")
-	e, _ := reconcile.Written.OnNode(vol.Node).Get(v, reconcile.WrittenName(vol.Stack, source))
+	e, _ := volumes.Written.OnNode(vol.Node).Get(v, volumes.WrittenName(vol.Stack, source))
 	isBinary := func(name string) bool { return slices.Contains(e.Value.EditedBinary, name) }
 	return slices.Concat(e.Value.EditedBinary, slices.DeleteFunc(slices.Clone(e.Value.Edited), isBinary))
 }
@@ -91,23 +92,23 @@ func CheckVolume(v *state.View, op Operation) error {
 	if on == "" {
 		on = vol.Node
 	}
-	action := reconcile.VolumeRemove
+	action := volumes.VolumeRemove
 	if op.Kind == OpVolumeForget {
-		action = reconcile.VolumeForget
+		action = volumes.VolumeForget
 	}
-	if c := reconcile.FindConflict(v, action, "", vol); c != nil {
+	if c := volumes.FindConflict(v, action, "", vol); c != nil {
 		return Conflictf("volume %s on %s is busy: %s", vol.Name, on, c)
 	}
-	services, tasks := reconcile.VolumeUsers(v, op.Volume)
+	services, tasks := volumes.Users(v, op.Volume)
 	if op.Kind == OpVolumeForget {
 		if used := slices.Concat(services, tasks); len(used) > 0 && !op.Force {
 			return Conflictf("volume %s on %s is used by %s: remove it from the stack first, "+
 				"or run `gitopsctl volume forget %s --force` to start with an empty volume on another node",
-				vol.Name, on, strings.Join(used, ", "), state.ShellWord(op.Volume))
+				vol.Name, on, strings.Join(used, ", "), manifest.ShellWord(op.Volume))
 		}
 		return nil
 	}
-	forget := "`gitopsctl volume forget " + state.ShellWord(op.Volume) + "`"
+	forget := "`gitopsctl volume forget " + manifest.ShellWord(op.Volume) + "`"
 	_, here := v.Nodes.Get(vol.Node)
 	switch {
 	case vol.Kind == manifest.MountBind, vol.Kind == manifest.VolumeSuperseded:
@@ -123,10 +124,10 @@ func CheckVolume(v *state.View, op Operation) error {
 	case !here:
 		return Conflictf("node %s, which holds volume %s, has left the cluster: run %s", vol.Node, vol.Name, forget)
 	}
-	if needing := reconcile.ServicesNeeding(v, vol); len(needing) > 0 && !op.Force && vol.Removing == nil {
+	if needing := volumes.ServicesNeeding(v, vol); len(needing) > 0 && !op.Force && vol.Removing == nil {
 		fix := "remove the mount or the service in Git, or pass --force to let it start empty"
-		if reconcile.RoleOf(v, vol) == reconcile.CopySplit {
-			fix = "run `gitopsctl volume choose " + state.ShellWord(vol.Name) + " NODE` for the copy to keep"
+		if data.RoleOf(v, vol) == data.CopySplit {
+			fix = "run `gitopsctl volume choose " + manifest.ShellWord(vol.Name) + " NODE` for the copy to keep"
 		}
 		return Conflictf("volume %s on %s is used by %s: %s", vol.Name, on, strings.Join(needing, ", "), fix)
 	}

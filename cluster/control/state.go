@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -23,7 +23,7 @@ type State interface {
 	// Changed returns a channel that is closed once the view's index is greater than after.
 	Changed(after uint64) <-chan struct{}
 	// Now returns the current log time and wall time.
-	Now() reconcile.Now
+	Now() plan.Now
 	// Propose commits a command, forwarding it to the leader if necessary. It returns
 	// [ErrConflict] if an item was based on an outdated version.
 	Propose(ctx context.Context, cmd state.Command) (state.Result, error)
@@ -38,7 +38,7 @@ type Leader interface {
 	Do(ctx context.Context, f func() error) error
 	// ProposePlan commits a plan that was made from view, skipping items that conflict. It may only
 	// be called in the decision loop.
-	ProposePlan(ctx context.Context, plan *reconcile.Plan, view *state.View) error
+	ProposePlan(ctx context.Context, plan *plan.Plan, view *state.View) error
 }
 
 // ErrConflict reports that an object changed after it was read. Read it again and retry.

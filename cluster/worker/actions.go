@@ -98,7 +98,7 @@ func (w *Worker) startAction(
 					Kind: converge.EventTrouble, Stack: t.Stack,
 					Service: t.Service, Task: t.ID, Revision: t.Revision,
 					Reason: state.Reason{
-						ID:      ReasonUndrained,
+						ID:      taskrun.ReasonUndrained,
 						Message: "was stopped before draining finished: " + t.Spec.MaskValues(out.DrainErr.Error()),
 					},
 				})
@@ -149,7 +149,7 @@ func (w *Worker) recordResult(a converge.Action, spec *manifest.Service, m *task
 	t.Count++
 	t.At = time.Now()
 	m.Trouble = &t
-	awaitsData := t.Reason.ID == ReasonDataMissing || t.Reason.ID == ReasonVolume && !t.Fault
+	awaitsData := t.Reason.ID == taskrun.ReasonDataMissing || t.Reason.ID == taskrun.ReasonVolume && !t.Fault
 	if awaitsData && t.Count > maxDataBackoff {
 		t.Count = maxDataBackoff
 		return

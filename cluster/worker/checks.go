@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -297,7 +298,7 @@ func (w *Worker) runCheckLoop(ctx context.Context, c converge.Check, probeOnce f
 		if ctx.Err() != nil {
 			return
 		}
-		if errors.Is(err, ErrUnavailable) { // an unavailable runtime is no evidence about the task
+		if errors.Is(err, runtime.ErrUnavailable) { // an unavailable runtime is no evidence about the task
 			timer.Reset(c.Spec.Interval.Std())
 			continue
 		}
@@ -309,7 +310,7 @@ func (w *Worker) runCheckLoop(ctx context.Context, c converge.Check, probeOnce f
 			if err != nil {
 				message = err.Error()
 			}
-			neverPassed := neverHealthy && c.Failed >= max(c.Spec.Retries, 1) && !errors.Is(err, ErrPermanent)
+			neverPassed := neverHealthy && c.Failed >= max(c.Spec.Retries, 1) && !errors.Is(err, runtime.ErrPermanent)
 			h := c.Health
 			w.post(ctx, func() { onResult(h, message, neverPassed) })
 		}

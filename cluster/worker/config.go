@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/network"
+	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
 	"github.com/gitopsd/gitopsd/policy/model"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -21,10 +22,10 @@ type Config struct {
 	Address string // of the node, for as long as it is alone and its record has none; "" = that of the bridge
 	Cluster string // ID; containers of other clusters are left alone
 
-	Runtime   Runtime
-	Images    Images
-	Peers     Peers // nil = images come from registries only
-	Inspector Inspector
+	Runtime   runtime.Runtime
+	Images    runtime.Images
+	Peers     runtime.Peers // nil = images come from registries only
+	Inspector runtime.Inspector
 	Network   Network
 	Content   Content
 	Originals Originals // nil = edits of mounted files go unnoticed
@@ -37,7 +38,7 @@ type Config struct {
 	Behind func(s *manifest.Stack, written, real string, readOnly bool) error
 	// CheckMount evaluates every host path, as policy.Engine.CheckMount does. If it is nil, all are allowed.
 	CheckMount func(model.NodeMount) error
-	killedFor  func(Container) string // nil unless ExplainKills was called
+	killedFor  func(runtime.Container) string // nil unless ExplainKills was called
 
 	DataRoot     string // contains volumes and data paths
 	RunDir       string // files of running tasks; lost at a reboot
@@ -107,11 +108,11 @@ type Leases interface {
 	Changed() <-chan struct{}
 }
 
-func (c Config) owns(ct Container) bool { return taskrun.Owns(c.Cluster, c.Node, ct) }
+func (c Config) owns(ct runtime.Container) bool { return taskrun.Owns(c.Cluster, c.Node, ct) }
 
 // Left lists the containers that this machine ran for another cluster, or as another node. No worker manages them, and
 // they hold resources that this node's tasks would use.
-func (c Config) Left(ctx context.Context) ([]Container, error) {
+func (c Config) Left(ctx context.Context) ([]runtime.Container, error) {
 	all, err := c.Runtime.List(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("list containers: %w", err)

@@ -5,7 +5,7 @@ import (
 	"path/filepath"
 
 	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/gc"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -52,7 +52,7 @@ func (w *Worker) MountedContent() map[string]bool {
 	view := w.cfg.Log.View()
 	digests := map[string]bool{}
 	add := func(hash string) {
-		for _, digest := range reconcile.BlobsOf(view.ServiceSpec(hash)) {
+		for _, digest := range gc.BlobsOf(view.ServiceSpec(hash)) {
 			digests[digest] = true
 		}
 	}

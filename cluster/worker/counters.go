@@ -7,13 +7,14 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
 )
 
 // Sample is a running container with its counters.
 type Sample struct {
-	Container
-	Counters
+	runtime.Container
+	runtime.Counters
 	Task, Name, Cgroup string
 	Attempt            int
 	Time               time.Time
@@ -21,14 +22,14 @@ type Sample struct {
 
 // publishRunning makes the loop's list of running containers available to other goroutines.
 func (w *Worker) publishRunning() {
-	var running []Container
+	var running []runtime.Container
 	for _, c := range w.containers {
-		if found := w.containersByID[c.ID]; found.Phase == Running || found.Phase == Paused {
+		if found := w.containersByID[c.ID]; found.Phase == runtime.Running || found.Phase == runtime.Paused {
 			running = append(running, found)
 		}
 	}
 	before := w.host.Running.Swap(&running)
-	if before != nil && slices.EqualFunc(*before, running, func(a, b Container) bool { return a.ID == b.ID }) {
+	if before != nil && slices.EqualFunc(*before, running, func(a, b runtime.Container) bool { return a.ID == b.ID }) {
 		return
 	}
 	for changed := range w.runningWatchers.Range {
@@ -46,7 +47,7 @@ func (w *Worker) WatchRunning(ctx context.Context, changed func()) {
 // Samples reads the counters of the running containers of the selected tasks, sorted by task. It
 // may be called from any goroutine.
 func (w *Worker) Samples(ctx context.Context, selected func(task string) bool) ([]Sample, error) {
-	reader, ok := w.cfg.Inspector.(CounterReader)
+	reader, ok := w.cfg.Inspector.(runtime.CounterReader)
 	running := w.host.Running.Load()
 	if !ok || running == nil {
 		return nil, nil
@@ -57,7 +58,7 @@ func (w *Worker) Samples(ctx context.Context, selected func(task string) bool) (
 			continue
 		}
 		counters, err := reader.Counters(ctx, c)
-		if errors.Is(err, ErrNotFound) {
+		if errors.Is(err, runtime.ErrNotFound) {
 			continue
 		}
 		if err != nil {

@@ -4,9 +4,9 @@ import (
 	"cmp"
 
 	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 )
 
 // imageVolumes returns the VOLUME paths of a task's images by container, or nil if there are none. For
@@ -39,12 +39,12 @@ func (w *Worker) gateOnData(view *state.View, assigned []converge.Assignment) {
 			live[c.Task] = true
 		}
 	}
-	tasks := make([]reconcile.LocalTask, len(assigned))
+	tasks := make([]volumes.LocalTask, len(assigned))
 	for i := range assigned {
 		a := &assigned[i]
 		m := w.memoryOf(a.ID)
 		mayBeStarting := m.Busy && m.preparing == nil // a pull or create runs nothing
-		tasks[i] = reconcile.LocalTask{
+		tasks[i] = volumes.LocalTask{
 			Task:    &a.Task,
 			Spec:    &a.Spec,
 			Volumes: w.imageVolumes(a),
@@ -52,7 +52,7 @@ func (w *Worker) gateOnData(view *state.View, assigned []converge.Assignment) {
 			Ended:   a.Last.HasEnded(),
 		}
 	}
-	gates := reconcile.DataGates(view, tasks)
+	gates := volumes.DataGates(view, tasks)
 	for i := range assigned {
 		a := &assigned[i]
 		a.Gate = cmp.Or(a.Gate, gates[a.ID])
@@ -76,7 +76,7 @@ func (w *Worker) reportImageVolumes(view *state.View, assigned []converge.Assign
 }
 
 // UseDataCheck sets the check that precedes each creation and start of containers. Call it before Run.
-func (w *Worker) UseDataCheck(check DataCheck) { w.host.DataCheck = check }
+func (w *Worker) UseDataCheck(check taskrun.DataCheck) { w.host.DataCheck = check }
 
 // maxDataBackoff limits the failures that count for the backoff, so that a task starts soon after its data is back.
 const maxDataBackoff = 3

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -18,7 +19,7 @@ func TestImageVolumeHasOneHolder(t *testing.T) {
 				Task: state.Task{ID: id, Stack: "shop", Service: "db", Slot: 1, Gen: gen, Desired: desired},
 				Spec: manifest.Service{Name: "db", Containers: []manifest.Container{{Name: "db"}}},
 			})
-			w.memoryOf(id).images["db"] = Image{Digest: "d1", Config: ImageConfig{Volumes: []string{"/data", "/data/"}}}
+			w.memoryOf(id).images["db"] = runtime.Image{Digest: "d1", Config: runtime.ImageConfig{Volumes: []string{"/data", "/data/"}}}
 		}
 		return assigned
 	}

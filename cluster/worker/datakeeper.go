@@ -7,10 +7,11 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
 	"github.com/gitopsd/gitopsd/cluster/network"
 	"github.com/gitopsd/gitopsd/cluster/runtime"
+	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
 )
 
 // UseDataKeeper sets the keeper. Call it before Run.
-func (w *Worker) UseDataKeeper(keeper DataKeeper) {
+func (w *Worker) UseDataKeeper(keeper taskrun.DataKeeper) {
 	w.host.DataKeeper = keeper
 	if user, needsSpace := w.cfg.Runtime.(runtime.SpaceUser); needsSpace {
 		user.UseSpaceFreer(keeper.FreeSpace)

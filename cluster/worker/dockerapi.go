@@ -13,7 +13,7 @@ import (
 const maxExposedPorts = 64
 
 // UseDockerAPI sets the API for mounts of docker.sock. Call it before [Worker.Run].
-func (w *Worker) UseDockerAPI(api DockerAPI) { w.host.DockerAPI = api }
+func (w *Worker) UseDockerAPI(api taskrun.DockerAPI) { w.host.DockerAPI = api }
 
 // reportDockerFacts adds the start time and the images' ports to the reports. They change only
 // while a task runs, so they cause no report of their own.

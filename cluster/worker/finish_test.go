@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -19,13 +20,13 @@ import (
 
 // answering is a runtime whose containers stop at once, and in which each command ends as said.
 type answering struct {
-	Runtime
-	Inspector
+	runtime.Runtime
+	runtime.Inspector
 	code    int
 	err     error
 	stopped int
 	stuck   error // of Stop
-	asked   []ExecRequest
+	asked   []runtime.ExecRequest
 	during  func() // a command
 }
 
@@ -35,7 +36,7 @@ func (r *answering) Stop(context.Context, string, string, time.Duration) error {
 }
 func (r *answering) Remove(context.Context, string) error { return nil }
 
-func (r *answering) Exec(_ context.Context, _ string, req ExecRequest) (int, error) {
+func (r *answering) Exec(_ context.Context, _ string, req runtime.ExecRequest) (int, error) {
 	r.asked = append(r.asked, req)
 	if r.during != nil {
 		r.during()
@@ -56,10 +57,10 @@ func TestDrainCommandThatFails(t *testing.T) {
 	}{
 		{0, nil, ""},
 		{taskrun.ExitKilled, nil, ""}, // with the task, which ended by itself
-		{0, ErrNotFound, ""},
+		{0, runtime.ErrNotFound, ""},
 		{3, nil, "exited with 3: 2 jobs are left"},
 		{0, context.DeadlineExceeded, "timed out after 1h"},
-		{0, ErrPermanent, "run it"},
+		{0, runtime.ErrPermanent, "run it"},
 	} {
 		r := &answering{code: c.code, err: c.err}
 		w := New(Config{Log: &oneLog{state: state.New()}, Runtime: r, Inspector: r, RunDir: t.TempDir()})
@@ -127,7 +128,7 @@ func TestDrainCommandOutlivesTheAgent(t *testing.T) {
 
 // A stop that is begun anew, as after a restart of containerd, does not run the drain command again.
 func TestDrainCommandRunsOnce(t *testing.T) {
-	r := &answering{stuck: ErrUnavailable}
+	r := &answering{stuck: runtime.ErrUnavailable}
 	dir := t.TempDir()
 	for range 2 {
 		w := New(Config{Log: &oneLog{state: state.New()}, Runtime: r, Inspector: r, RunDir: dir})

@@ -4,15 +4,16 @@ import (
 	"context"
 	"maps"
 
+	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
 	"github.com/gitopsd/gitopsd/policy/model"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
 // UseImageGate sets the gate. Call it before Run.
-func (w *Worker) UseImageGate(gate ImageGate) { w.host.ImageGate = gate }
+func (w *Worker) UseImageGate(gate taskrun.ImageGate) { w.host.ImageGate = gate }
 
 // CheckImage returns nil if the gate lets an image start. It may be called from any goroutine.
-func (w *Worker) CheckImage(ctx context.Context, image GatedImage) *Refusal {
+func (w *Worker) CheckImage(ctx context.Context, image taskrun.GatedImage) *taskrun.Refusal {
 	if !w.host.HasImageGate() {
 		return nil
 	}
@@ -21,7 +22,7 @@ func (w *Worker) CheckImage(ctx context.Context, image GatedImage) *Refusal {
 
 // CheckSignature applies only the signature rules, which need not be in force. Unlike a scan, that needs no local copy
 // of the image. It may be called from any goroutine.
-func (w *Worker) CheckSignature(ctx context.Context, rules model.NodeRules, image GatedImage) *Refusal {
+func (w *Worker) CheckSignature(ctx context.Context, rules model.NodeRules, image taskrun.GatedImage) *taskrun.Refusal {
 	gate := w.host.ImageGate
 	if gate == nil || len(rules.Signatures) == 0 {
 		return nil

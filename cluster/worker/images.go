@@ -11,7 +11,7 @@ import (
 )
 
 // FetchImage brings an image to this node in the same way as for a task.
-func (w *Worker) FetchImage(ctx context.Context, ref, platform, pullPolicy string) (Image, error) {
+func (w *Worker) FetchImage(ctx context.Context, ref, platform, pullPolicy string) (runtime.Image, error) {
 	user := runtime.Puller(ctx)
 	j := taskrun.Job{Host: taskrun.NewHost(w.hostConfig()), Source: user.Source} // with no remembered tags
 	j.Task.Stack = user.Stack

@@ -16,19 +16,19 @@ import (
 
 // denyingRegistry records whose login each pull would send.
 type denyingRegistry struct {
-	Images
+	runtime.Images
 	users []team.Scope
 }
 
-func (*denyingRegistry) Local(context.Context, string, string) (Image, error) {
-	return Image{}, runtime.ErrNotFound
+func (*denyingRegistry) Local(context.Context, string, string) (runtime.Image, error) {
+	return runtime.Image{}, runtime.ErrNotFound
 }
 
 func (*denyingRegistry) Resolve(context.Context, string, string) (string, error) { return "d1", nil }
 
-func (r *denyingRegistry) Ensure(ctx context.Context, _, _, _ string) (Image, error) {
+func (r *denyingRegistry) Ensure(ctx context.Context, _, _, _ string) (runtime.Image, error) {
 	r.users = append(r.users, runtime.Puller(ctx))
-	return Image{}, runtime.ErrPermanent
+	return runtime.Image{}, runtime.ErrPermanent
 }
 
 func TestEveryPullUsesTheLoginOfItsStack(t *testing.T) {
@@ -55,7 +55,9 @@ func TestEveryPullUsesTheLoginOfItsStack(t *testing.T) {
 			_, _ = j.EnsureImage(t.Context(), &spec.Containers[0])
 		},
 		"move or standby": func(w *Worker) { _ = w.Prefetch(t.Context(), log.View(), task.ID) },
-		"build or scan":   func(w *Worker) { _, _ = w.FetchImage(PullAs(t.Context(), owner), "web:1", "", manifest.PullAlways) },
+		"build or scan": func(w *Worker) {
+			_, _ = w.FetchImage(runtime.PullAs(t.Context(), owner), "web:1", "", manifest.PullAlways)
+		},
 	} {
 		registry := &denyingRegistry{}
 		pull(New(Config{Log: &oneLog{state: log}, Images: registry}))

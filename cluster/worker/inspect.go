@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/network"
+	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -46,7 +47,7 @@ func (w *Worker) Drift(ctx context.Context) (map[string][]state.Drift, error) {
 }
 
 // Exec runs a command in a container.
-func (w *Worker) Exec(ctx context.Context, id string, req ExecRequest) (int, error) {
+func (w *Worker) Exec(ctx context.Context, id string, req runtime.ExecRequest) (int, error) {
 	if req.ByOperator {
 		c, _ := w.cfg.Runtime.Get(ctx, id) // the command reports a missing container
 		defer w.BeginAccess(c.Labels[taskrun.LabelTask])()
@@ -56,7 +57,7 @@ func (w *Worker) Exec(ctx context.Context, id string, req ExecRequest) (int, err
 		w.pauses.await(ctx, id)
 		code, err := w.cfg.Inspector.Exec(ctx, id, req)
 		// A pause can begin just before the command. An attempt may have consumed input, so one with input is final.
-		metPause := errors.Is(err, ErrNotFound) && w.pauses.since(id, began) > 0
+		metPause := errors.Is(err, runtime.ErrNotFound) && w.pauses.since(id, began) > 0
 		if !metPause || req.Stdin != nil || ctx.Err() != nil {
 			return code, err
 		}
@@ -65,8 +66,8 @@ func (w *Worker) Exec(ctx context.Context, id string, req ExecRequest) (int, err
 
 // Usage returns the resource usage of each container of a task, in the order of its spec. [ErrNotFound] means that one
 // of them is not running.
-func (w *Worker) Usage(ctx context.Context, task string, spec *manifest.Service, attempt int) ([]Stats, error) {
-	out := make([]Stats, len(spec.Containers))
+func (w *Worker) Usage(ctx context.Context, task string, spec *manifest.Service, attempt int) ([]runtime.Stats, error) {
+	out := make([]runtime.Stats, len(spec.Containers))
 	for i := range out {
 		var err error
 		if out[i], err = w.cfg.Inspector.Stats(ctx,

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 
+	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -22,7 +23,7 @@ func (w *Worker) RunningPIDs(task string) (pids []int) {
 
 // LayerSize implements [LayerSizer], if the runtime does. It may be called from any goroutine.
 func (w *Worker) LayerSize(ctx context.Context, id string) (manifest.Bytes, error) {
-	sizer, ok := w.cfg.Runtime.(LayerSizer)
+	sizer, ok := w.cfg.Runtime.(runtime.LayerSizer)
 	if !ok {
 		return 0, errors.ErrUnsupported
 	}

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -19,7 +20,7 @@ type taskMemory struct {
 	isSuccessor bool         // the node runs it without a further log entry
 
 	checks  map[checkKind]*runningCheck
-	images  map[string]Image
+	images  map[string]runtime.Image
 	sockets *socketWatch // nil unless the task runs and its sockets are reported
 	ended   int          // newest attempt whose exit is in Ends
 	// joinedOOM is when a joined service last ran out of memory.
@@ -38,7 +39,7 @@ type taskMemory struct {
 func (w *Worker) memoryOf(task string) *taskMemory {
 	m := w.memory[task]
 	if m == nil {
-		m = &taskMemory{images: map[string]Image{}, checks: map[checkKind]*runningCheck{}}
+		m = &taskMemory{images: map[string]runtime.Image{}, checks: map[checkKind]*runningCheck{}}
 		w.memory[task] = m
 	}
 	return m
@@ -88,7 +89,7 @@ func (w *Worker) adoptImages(ctx context.Context, assigned map[string]*converge.
 		}
 		ref, _, _ := strings.Cut(a.Spec.Containers[at].Image, "@")
 		img, err := w.cfg.Images.Local(ctx, ref+"@"+c.Digest, a.Spec.Containers[at].Platform)
-		if err != nil && !errors.Is(err, ErrNotFound) {
+		if err != nil && !errors.Is(err, runtime.ErrNotFound) {
 			continue // retried in the next pass
 		}
 		m.images[c.Name] = img

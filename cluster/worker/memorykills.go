@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -43,7 +44,7 @@ func (w *Worker) reportMemoryKills(
 	byTask := map[string]int{}
 	for id, kills := range w.memoryKills {
 		c := w.containersByID[id]
-		if c.Phase != Running && c.Phase != Paused {
+		if c.Phase != runtime.Running && c.Phase != runtime.Paused {
 			delete(w.memoryKills, id)
 			continue
 		}
@@ -64,8 +65,8 @@ func (w *Worker) reportMemoryKills(
 	return wake
 }
 
-func (w *Worker) countMemoryKills(ctx context.Context, group *sync.WaitGroup, c Container, kills *memoryKills) {
-	reader, ok := w.cfg.Inspector.(CounterReader)
+func (w *Worker) countMemoryKills(ctx context.Context, group *sync.WaitGroup, c runtime.Container, kills *memoryKills) {
+	reader, ok := w.cfg.Inspector.(runtime.CounterReader)
 	if !ok {
 		return
 	}

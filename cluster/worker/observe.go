@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -18,9 +19,9 @@ func (w *Worker) watchRuntime(ctx context.Context) {
 	var warned time.Time
 	for ctx.Err() == nil {
 		w.post(ctx, func() { w.dirty = true })
-		err := w.cfg.Runtime.Watch(ctx, func(e Event) {
+		err := w.cfg.Runtime.Watch(ctx, func(e runtime.Event) {
 			w.post(ctx, func() {
-				if e.Kind == EventOOM {
+				if e.Kind == runtime.EventOOM {
 					w.noteMemoryEvent(e.ID)
 				}
 				w.markChanged(e.ID)
@@ -67,7 +68,7 @@ func (w *Worker) observe(ctx context.Context) error {
 		for id := range w.touched {
 			c, err := w.cfg.Runtime.Get(ctx, id)
 			switch {
-			case errors.Is(err, ErrNotFound):
+			case errors.Is(err, runtime.ErrNotFound):
 				delete(w.containersByID, id)
 			case err != nil:
 				return err
@@ -93,7 +94,7 @@ func (w *Worker) observe(ctx context.Context) error {
 	return nil
 }
 
-func (w *Worker) ownsContainer(c Container) bool { return w.cfg.owns(c) }
+func (w *Worker) ownsContainer(c runtime.Container) bool { return w.cfg.owns(c) }
 
 // assignments returns this node's tasks with their specs. It may be called from any goroutine.
 func (w *Worker) assignments(view *state.View) []converge.Assignment {
@@ -124,9 +125,9 @@ func (w *Worker) assignments(view *state.View) []converge.Assignment {
 
 // ExplainKills sets the function that returns the program for which a runtime rule has killed a container, or "". Call it
 // before Run.
-func (w *Worker) ExplainKills(killedFor func(Container) string) { w.cfg.killedFor = killedFor }
+func (w *Worker) ExplainKills(killedFor func(runtime.Container) string) { w.cfg.killedFor = killedFor }
 
-func (w *Worker) withKillCause(c Container) converge.Container {
+func (w *Worker) withKillCause(c runtime.Container) converge.Container {
 	observed := taskrun.ToObserved(c)
 	if w.cfg.killedFor != nil && observed.Phase == converge.Exited {
 		observed.KilledFor = w.cfg.killedFor(c)

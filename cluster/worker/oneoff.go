@@ -6,6 +6,7 @@ import (
 	"errors"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -17,7 +18,7 @@ import (
 // ExecOneOff runs a command in a running container, after the entrypoint if that is not nil.
 //
 // Deprecated: the command is now the first process of its one-off task. Use [Worker.RunSession].
-func (w *Worker) ExecOneOff(ctx context.Context, c Container, entrypoint *string, req ExecRequest) (code int, err error) {
+func (w *Worker) ExecOneOff(ctx context.Context, c runtime.Container, entrypoint *string, req runtime.ExecRequest) (code int, err error) {
 	if entrypoint != nil {
 		req.Command = append(strings.Fields(*entrypoint), req.Command...)
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/keeper/lease"
+	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
 )
 
@@ -84,9 +85,9 @@ func (p *pauses) await(ctx context.Context, id string) {
 }
 
 // conceal shows a container as running if this worker has paused it since its observation began.
-func (p *pauses) conceal(c Container, observed time.Time) Container {
-	if c.Phase == Paused && p.since(c.ID, observed) > 0 {
-		c.Phase = Running
+func (p *pauses) conceal(c runtime.Container, observed time.Time) runtime.Container {
+	if c.Phase == runtime.Paused && p.since(c.ID, observed) > 0 {
+		c.Phase = runtime.Running
 	}
 	return c
 }
@@ -129,7 +130,7 @@ func (w *Worker) WhilePaused(
 	}
 	var ids, groups []string
 	for id, process := range before {
-		if process.phase == Running {
+		if process.phase == runtime.Running {
 			ids, groups = append(ids, id), append(groups, w.host.Cgroup(id))
 		}
 	}
@@ -147,7 +148,7 @@ func (w *Worker) WhilePaused(
 }
 
 type containerProcess struct {
-	phase Phase
+	phase runtime.Phase
 	pid   int
 }
 
@@ -161,7 +162,7 @@ func (w *Worker) processesOf(ctx context.Context, selected func(string) bool) (m
 	}
 	found := map[string]containerProcess{}
 	for _, c := range all {
-		if w.ownsContainer(c) && c.Phase != Created && selected(c.Labels[taskrun.LabelTask]) {
+		if w.ownsContainer(c) && c.Phase != runtime.Created && selected(c.Labels[taskrun.LabelTask]) {
 			found[c.ID] = containerProcess{c.Phase, c.PID}
 		}
 	}

@@ -5,6 +5,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/runtime"
 )
 
 func TestOnlyAPauseExcusesAFailedCheck(t *testing.T) {
@@ -40,18 +42,18 @@ func TestOnlyAPauseExcusesAFailedCheck(t *testing.T) {
 
 // refusingInspector refuses its first command, after it has run a function.
 type refusingInspector struct {
-	Inspector
+	runtime.Inspector
 	before func()
 	calls  int
 }
 
-func (r *refusingInspector) Exec(context.Context, string, ExecRequest) (int, error) {
+func (r *refusingInspector) Exec(context.Context, string, runtime.ExecRequest) (int, error) {
 	if r.calls++; r.calls > 1 {
 		return 0, nil
 	}
 	r.before()
 	time.Sleep(time.Millisecond)
-	return 0, ErrNotFound
+	return 0, runtime.ErrNotFound
 }
 
 func TestCommandThatMeetsAPauseStartsAfterIt(t *testing.T) {
@@ -64,7 +66,7 @@ func TestCommandThatMeetsAPauseStartsAfterIt(t *testing.T) {
 					time.AfterFunc(time.Second, func() { end() })
 				}
 			}}
-			if _, err := w.Exec(t.Context(), "c1", ExecRequest{}); (err == nil) != isPaused {
+			if _, err := w.Exec(t.Context(), "c1", runtime.ExecRequest{}); (err == nil) != isPaused {
 				t.Errorf("paused %t: got %v", isPaused, err)
 			}
 		})

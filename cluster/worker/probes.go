@@ -19,6 +19,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/internal/outbound"
 	"github.com/gitopsd/gitopsd/cluster/network"
 	"github.com/gitopsd/gitopsd/cluster/network/reach"
+	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -131,13 +132,13 @@ func (w *Worker) checkExec(
 ) error {
 	var out taskrun.OutputTail
 	timeout := spec.Timeout.Std()
-	code, err := w.host.ExecSealed(ctx, a, id, ExecRequest{
+	code, err := w.host.ExecSealed(ctx, a, id, runtime.ExecRequest{
 		Command: command, Stdout: &out, Stderr: &out, Timeout: timeout, Interval: spec.Interval.Std(),
 	})
 	switch {
 	case errors.Is(err, context.DeadlineExceeded):
 		return fmt.Errorf("the health check timed out after %s", timeout)
-	case errors.Is(err, ErrPermanent):
+	case errors.Is(err, runtime.ErrPermanent):
 		return fmt.Errorf("%w; fix `healthcheck:`, or turn it off with `healthcheck: {disable: true}`", err)
 	case err != nil:
 		return err

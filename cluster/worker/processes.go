@@ -6,7 +6,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -25,7 +27,7 @@ type refusedForks struct {
 
 // countRefusedForks reads the counts of the running containers in the background.
 func (w *Worker) countRefusedForks(ctx context.Context, group *sync.WaitGroup) {
-	counter, ok := w.cfg.Inspector.(CounterReader)
+	counter, ok := w.cfg.Inspector.(runtime.CounterReader)
 	if !ok {
 		return
 	}
@@ -89,7 +91,7 @@ func (w *Worker) processLimitWarnings(now time.Time) map[string]state.Reason {
 func (w *Worker) logExits(events []state.Event) []state.Event {
 	for _, e := range events {
 		isExit := e.Kind == converge.EventRestart || e.Kind == converge.EventFail
-		if isExit && e.Reason.Is(state.ClassCrash) {
+		if isExit && e.Reason.Is(catalog.ClassCrash) {
 			w.log.Warn("task ended", "task", e.Task, "reason", e.Reason.ID, "cause", e.Reason.Message)
 		}
 	}

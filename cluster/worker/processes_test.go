@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 )
@@ -11,7 +12,7 @@ import (
 func TestProcessLimitIsReportedWhileForksFail(t *testing.T) {
 	now := time.Now()
 	w := &Worker{
-		containersByID: map[string]Container{"old": {StartedAt: now.Add(-time.Hour)}, "young": {StartedAt: now.Add(-time.Minute)}},
+		containersByID: map[string]runtime.Container{"old": {StartedAt: now.Add(-time.Hour)}, "young": {StartedAt: now.Add(-time.Minute)}},
 		containers:     []converge.Container{{ID: "old", Task: "a", Phase: converge.Running}, {ID: "young", Task: "b", Phase: converge.Running}},
 	}
 	w.noteRefusedForks(map[string]int64{"young": 1}, now)

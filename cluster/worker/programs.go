@@ -4,15 +4,16 @@ import (
 	"context"
 	"slices"
 
+	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // Identify returns a container of this node with the ID of its task and its name in that task.
-func (w *Worker) Identify(ctx context.Context, id string) (c Container, task, name string, err error) {
+func (w *Worker) Identify(ctx context.Context, id string) (c runtime.Container, task, name string, err error) {
 	if c, err = w.cfg.Runtime.Get(ctx, id); err == nil && !w.ownsContainer(c) {
-		err = ErrNotFound
+		err = runtime.ErrNotFound
 	}
 	return c, c.Labels[taskrun.LabelTask], c.Labels[taskrun.LabelContainer], err
 }

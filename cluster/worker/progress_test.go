@@ -7,25 +7,27 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/runtime"
+	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // stalledRegistry sends the start of an image and then nothing.
-type stalledRegistry struct{ Images }
+type stalledRegistry struct{ runtime.Images }
 
-func (stalledRegistry) Ensure(ctx context.Context, _, _, _ string) (Image, error) {
-	ReportProgress(ctx, 1<<20, 4<<20)
+func (stalledRegistry) Ensure(ctx context.Context, _, _, _ string) (runtime.Image, error) {
+	runtime.ReportProgress(ctx, 1<<20, 4<<20)
 	<-ctx.Done()
-	return Image{}, ctx.Err()
+	return runtime.Image{}, ctx.Err()
 }
 
 func TestStalledPullIsReportedAndCanceled(t *testing.T) {
 	const progress = "pulling image web:1: 1.0 of 4.0 MiB"
 	for cause, want := range map[state.Reason]state.Reason{
-		{}:                                       {ID: ReasonPulling, Message: progress},
-		{ID: ReasonRegistry, Message: "timeout"}: {ID: ReasonRegistry, Message: "timeout; now " + progress},
+		{}: {ID: taskrun.ReasonPulling, Message: progress},
+		{ID: taskrun.ReasonRegistry, Message: "timeout"}: {ID: taskrun.ReasonRegistry, Message: "timeout; now " + progress},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			w := New(Config{Log: &oneLog{state: state.New()}, Images: stalledRegistry{}})

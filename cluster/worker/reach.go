@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/gitopsd/gitopsd/cluster/network/reach"
+	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -29,14 +30,14 @@ func (w *Worker) reportUnpublished(problems map[string]string, assigned []conver
 		}
 		report.Unpublished = state.Reason{}
 		if problem := problems[a.Key()]; problem != "" && report.Running() {
-			report.Unpublished = state.Reason{ID: ReasonPortTaken, Message: problem}
+			report.Unpublished = state.Reason{ID: taskrun.ReasonPortTaken, Message: problem}
 		}
 		w.lastReports[a.ID] = report
 	}
 }
 
 // SetProxy redirects the destinations to the proxy, and returns after the next network update.
-func (w *Worker) SetProxy(ctx context.Context, p Proxy) error {
+func (w *Worker) SetProxy(ctx context.Context, p reach.Proxy) error {
 	applied := make(chan struct{})
 	w.post(ctx, func() { w.reach.SetProxy(p, applied) })
 	select {

@@ -4,11 +4,12 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
 // keeperWithCheckpoint has taken a checkpoint while there was no leader.
-type keeperWithCheckpoint struct{ DataKeeper }
+type keeperWithCheckpoint struct{ taskrun.DataKeeper }
 
 func (keeperWithCheckpoint) UnreportedCheckpoints() []state.Item {
 	return []state.Item{{state.Copies.OnNode("n1").Set("shop/copy", state.Copy{Stack: "shop"})}}

@@ -8,7 +8,7 @@ import (
 	"net"
 	"net/http"
 	"os"
-	"runtime"
+	goruntime "runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/gitopsd/gitopsd/cluster/keeper/tasklog"
+	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -35,7 +36,7 @@ const (
 // It is not in the Raft log. If the agent ends, the next one reaps it like any unassigned task.
 type Sandbox struct {
 	job     taskrun.Job
-	runtime Runtime
+	runtime runtime.Runtime
 	id      string
 	check   func(context.Context) error // nil without a health check
 }
@@ -73,7 +74,7 @@ func (w *Worker) StartSandbox(ctx context.Context, name string, task state.Task,
 		View:   view,
 		Task:   converge.Assignment{Task: task, Spec: isolate(withHostPathCopies(spec.Value.Service, dataRoot, task.Stack))},
 		Stack:  view.ReleaseOf(&stack.Value, task.Service, task.Spec).Stack,
-		Node:   node.Value, Source: stack.Value.Source, Digests: task.Images, Images: map[string]Image{},
+		Node:   node.Value, Source: stack.Value.Source, Digests: task.Images, Images: map[string]runtime.Image{},
 		Secret: func(use manifest.SecretUse) (state.Secret, bool) {
 			_, e, ok := view.SecretOf(use)
 			return e.Value, ok
@@ -135,7 +136,7 @@ func (w *Worker) RemoveSandbox(ctx context.Context, name string) error {
 	if err == nil {
 		j.Action.Containers = []string{c.ID}
 	}
-	if err == nil || errors.Is(err, ErrNotFound) {
+	if err == nil || errors.Is(err, runtime.ErrNotFound) {
 		err = errors.Join(j.Reap(ctx), os.RemoveAll(w.host.LogDir(j.Action.Task, "")))
 	}
 	w.post(ctx, func() { w.memoryOf(j.Action.Task).Busy, w.dirty = false, true }) // the loop reaps what is left
@@ -153,7 +154,7 @@ func (s *Sandbox) AwaitHealthy(ctx context.Context, limit time.Duration) error {
 	spec := &s.job.Task.Spec
 	for deadline := time.Now().Add(limit); ; {
 		c, err := s.runtime.Get(ctx, s.id)
-		if err == nil && c.Phase != Running {
+		if err == nil && c.Phase != runtime.Running {
 			return fmt.Errorf("the isolated task exited with %d%s", c.ExitCode, s.logTail(ctx))
 		}
 		if err == nil && s.check != nil {
@@ -162,7 +163,7 @@ func (s *Sandbox) AwaitHealthy(ctx context.Context, limit time.Duration) error {
 		if err == nil {
 			return nil
 		}
-		if errors.Is(err, ErrPermanent) || time.Now().After(deadline) {
+		if errors.Is(err, runtime.ErrPermanent) || time.Now().After(deadline) {
 			return fmt.Errorf("the isolated task did not become healthy: %s%s",
 				s.job.MaskOutput(spec, err.Error()), s.logTail(ctx))
 		}
@@ -228,7 +229,7 @@ func dialInside(ctx context.Context, pid int, at string) (conn net.Conn, err err
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		runtime.LockOSThread() // unless the thread returns to its namespace, it ends with this goroutine
+		goruntime.LockOSThread() // unless the thread returns to its namespace, it ends with this goroutine
 		var host *os.File
 		if host, err = os.Open("/proc/thread-self/ns/net"); err != nil {
 			return
@@ -238,7 +239,7 @@ func dialInside(ctx context.Context, pid int, at string) (conn net.Conn, err err
 			conn, err = new(net.Dialer).DialContext(ctx, "tcp", at)
 		}
 		if unix.Setns(int(host.Fd()), unix.CLONE_NEWNET) == nil {
-			runtime.UnlockOSThread()
+			goruntime.UnlockOSThread()
 		}
 	}()
 	<-done

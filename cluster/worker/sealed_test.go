@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -20,9 +21,9 @@ type fixedView struct {
 func (l fixedView) View() *state.View { return l.view }
 
 // echoingInspector fails each command after printing it.
-type echoingInspector struct{ Inspector }
+type echoingInspector struct{ runtime.Inspector }
 
-func (echoingInspector) Exec(_ context.Context, _ string, req ExecRequest) (int, error) {
+func (echoingInspector) Exec(_ context.Context, _ string, req runtime.ExecRequest) (int, error) {
 	_, err := io.WriteString(req.Stderr, strings.Join(req.Command, " "))
 	return 1, err
 }

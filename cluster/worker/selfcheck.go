@@ -13,8 +13,9 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/keeper/names"
+	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/compat/sentence"
 )
 
 const (
@@ -52,7 +53,7 @@ type networkHealth struct {
 func (w *Worker) Fault() error {
 	for _, since := range []*time.Time{w.observingSince.Load(), w.health.pingedAt.Load()} {
 		if since != nil && time.Since(*since) > blindAfter {
-			return errors.New(reconcile.StuckRuntime)
+			return errors.New(sentence.RuntimeDown)
 		}
 	}
 	return nil
@@ -66,7 +67,7 @@ func (w *Worker) CheckRuntime(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, blindAfter)
 	defer cancel()
 	for {
-		if _, err := w.cfg.Runtime.Get(ctx, "self-check"); err == nil || errors.Is(err, ErrNotFound) {
+		if _, err := w.cfg.Runtime.Get(ctx, "self-check"); err == nil || errors.Is(err, runtime.ErrNotFound) {
 			w.health.pingedAt.Store(nil)
 			return w.Fault()
 		}

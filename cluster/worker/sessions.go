@@ -30,7 +30,7 @@ var ErrNotStarted = errors.New("the command did not start")
 var ErrNoSessions = fmt.Errorf("%w: this container runtime does not support it", ErrNotStarted)
 
 // RunSession runs a command and returns its exit code. The end of ctx means that its client has disconnected.
-func (w *Worker) RunSession(ctx context.Context, request Session) (int, error) {
+func (w *Worker) RunSession(ctx context.Context, request taskrun.Session) (int, error) {
 	if _, ok := w.cfg.Runtime.(runtime.ProcessRunner); !ok {
 		return 0, ErrNoSessions
 	}
@@ -59,7 +59,7 @@ func (w *Worker) RunSession(ctx context.Context, request Session) (int, error) {
 func (w *Worker) SignalSession(id, signal string) error {
 	s := w.host.FindSession(id)
 	if s == nil {
-		return fmt.Errorf("command %s: %w", id, ErrNotFound)
+		return fmt.Errorf("command %s: %w", id, runtime.ErrNotFound)
 	}
 	select {
 	case s.Signals <- signal:
@@ -156,7 +156,7 @@ func (w *Worker) startSession(
 		began := time.Now()
 		w.pauses.await(ctx, c.Container)
 		process, err := runner.StartProcess(ctx, c.Container, c.Exec, s.ExecRequest, s.Pipes)
-		metPause := errors.Is(err, ErrNotFound) && w.pauses.since(c.Container, began) > 0
+		metPause := errors.Is(err, runtime.ErrNotFound) && w.pauses.since(c.Container, began) > 0
 		if !metPause || ctx.Err() != nil {
 			return process, err
 		}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
+	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -114,7 +115,7 @@ const stopCallLimit = time.Minute
 // stoppingTask is a running task during [StopAll].
 type stoppingTask struct {
 	plan       stopPlan
-	containers []Container
+	containers []runtime.Container
 	visited    bool
 	stopped    chan struct{} // nil until the stop is scheduled
 	err        error
@@ -123,7 +124,7 @@ type stoppingTask struct {
 // StopAll gracefully stops every running task on the node. A task stops after the tasks that depend on
 // it; unrelated tasks stop concurrently. No worker may be running. The next one restarts the tasks as
 // after a reboot, whatever their restart policies and exit codes.
-func StopAll(ctx context.Context, rt Stopper, runDir string) error {
+func StopAll(ctx context.Context, rt runtime.Stopper, runDir string) error {
 	listCtx, cancel := context.WithTimeout(ctx, stopCallLimit)
 	defer cancel()
 	all, err := rt.List(listCtx)
@@ -132,7 +133,7 @@ func StopAll(ctx context.Context, rt Stopper, runDir string) error {
 	}
 	tasks := map[string]*stoppingTask{}
 	for _, c := range all {
-		if c.Phase != Running && c.Phase != Paused {
+		if c.Phase != runtime.Running && c.Phase != runtime.Paused {
 			continue
 		}
 		id := c.Labels[taskrun.LabelTask]
@@ -154,7 +155,7 @@ func StopAll(ctx context.Context, rt Stopper, runDir string) error {
 
 // schedule starts a goroutine that stops the task after its dependents. It waits only for tasks that
 // are already scheduled, which breaks cycles between tasks of different revisions.
-func (t *stoppingTask) schedule(ctx context.Context, rt Stopper, tasks map[string]*stoppingTask) {
+func (t *stoppingTask) schedule(ctx context.Context, rt runtime.Stopper, tasks map[string]*stoppingTask) {
 	if t.visited {
 		return
 	}
@@ -180,19 +181,21 @@ func (t *stoppingTask) schedule(ctx context.Context, rt Stopper, tasks map[strin
 }
 
 // stop runs the drain command and stops the containers.
-func (t *stoppingTask) stop(ctx context.Context, rt Stopper) error {
+func (t *stoppingTask) stop(ctx context.Context, rt runtime.Stopper) error {
 	grace, drain := t.plan.Grace.Std(), t.plan.Drain
 	ctx, cancel := context.WithTimeout(ctx, shutdownDrainLimit+time.Duration(2*len(t.containers))*grace+stopCallLimit)
 	defer cancel()
 	for _, c := range t.containers {
 		if len(drain.Command) > 0 && c.Labels[taskrun.LabelContainer] == t.plan.Service {
 			limit := min(cmp.Or(drain.Deadline.Std(), shutdownDrainLimit), shutdownDrainLimit)
-			_, _ = rt.Exec(ctx, c.ID, ExecRequest{Command: drain.Command, Timeout: limit, Once: "drain"}) // best effort
+			_, _ = rt.Exec(ctx, c.ID, runtime.ExecRequest{Command: drain.Command, Timeout: limit, Once: "drain"}) // best effort
 		}
 	}
-	position := func(c Container) int { return slices.Index(t.plan.StartOrder, c.Labels[taskrun.LabelContainer]) }
+	position := func(c runtime.Container) int {
+		return slices.Index(t.plan.StartOrder, c.Labels[taskrun.LabelContainer])
+	}
 	t.containers = slices.Clone(t.containers)
-	slices.SortFunc(t.containers, func(a, b Container) int { return position(b) - position(a) })
+	slices.SortFunc(t.containers, func(a, b runtime.Container) int { return position(b) - position(a) })
 	var all []taskrun.ContainerStop
 	for _, c := range t.containers {
 		container := c.Labels[taskrun.LabelContainer]

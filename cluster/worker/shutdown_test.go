@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -18,7 +19,7 @@ import (
 
 // stubbornRuntime has containers that use their whole grace period.
 type stubbornRuntime struct {
-	containers []Container
+	containers []runtime.Container
 	start      time.Time
 	mu         sync.Mutex
 	calls      map[string]string
@@ -30,7 +31,9 @@ func (r *stubbornRuntime) record(id, call string) {
 	r.calls[id] += fmt.Sprintf("%s@%s ", call, time.Since(r.start))
 }
 
-func (r *stubbornRuntime) List(context.Context) ([]Container, error) { return r.containers, nil }
+func (r *stubbornRuntime) List(context.Context) ([]runtime.Container, error) {
+	return r.containers, nil
+}
 
 func (r *stubbornRuntime) Stop(ctx context.Context, id, signal string, grace time.Duration) error {
 	r.record(id, signal)
@@ -38,11 +41,11 @@ func (r *stubbornRuntime) Stop(ctx context.Context, id, signal string, grace tim
 	return ctx.Err()
 }
 
-func (r *stubbornRuntime) Local(context.Context, string, string) (Image, error) {
-	return Image{Config: ImageConfig{StopSignal: "INT"}}, nil
+func (r *stubbornRuntime) Local(context.Context, string, string) (runtime.Image, error) {
+	return runtime.Image{Config: runtime.ImageConfig{StopSignal: "INT"}}, nil
 }
 
-func (r *stubbornRuntime) Exec(_ context.Context, id string, req ExecRequest) (int, error) {
+func (r *stubbornRuntime) Exec(_ context.Context, id string, req runtime.ExecRequest) (int, error) {
 	r.record(id, "drain")
 	time.Sleep(req.Timeout)
 	return 0, context.DeadlineExceeded
@@ -56,8 +59,8 @@ func (r *stubbornRuntime) DiscardExit(_ context.Context, id string) error {
 func TestStopAll(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
-		rt := &stubbornRuntime{start: time.Now(), calls: map[string]string{}, containers: []Container{
-			{ID: "unplanned", Phase: Paused}, {ID: "finished", Phase: Exited},
+		rt := &stubbornRuntime{start: time.Now(), calls: map[string]string{}, containers: []runtime.Container{
+			{ID: "unplanned", Phase: runtime.Paused}, {ID: "finished", Phase: runtime.Exited},
 		}}
 		run := func(stack, name string, spec manifest.Service, stacks ...string) {
 			spec.StopGrace = cmp.Or(spec.StopGrace, manifest.Duration(time.Second))
@@ -68,7 +71,7 @@ func TestStopAll(t *testing.T) {
 			}
 			for _, c := range spec.Containers {
 				labels := map[string]string{taskrun.LabelTask: name, taskrun.LabelContainer: c.Name}
-				rt.containers = append(rt.containers, Container{ID: c.Name, Phase: Running, Labels: labels})
+				rt.containers = append(rt.containers, runtime.Container{ID: c.Name, Phase: runtime.Running, Labels: labels})
 			}
 		}
 		run("edge", "proxy", manifest.Service{

@@ -11,8 +11,8 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/disk/volume"
 	"github.com/gitopsd/gitopsd/cluster/disk/volumeid"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 )
 
 // This file removes volumes. A volume's record in the log requests the removal and is deleted afterward, so a restarted
@@ -63,7 +63,7 @@ func (w *Worker) removeVolumes(ctx context.Context, group *sync.WaitGroup, view 
 		if view.Records.Ref(state.FinalSnapshots.Key(key)) != nil {
 			continue // the volume's record is written again after the snapshot
 		}
-		if reconcile.FindConflict(view, reconcile.VolumeRemove, "", e.Value) != nil {
+		if volumes.FindConflict(view, volumes.VolumeRemove, "", e.Value) != nil {
 			w.volumes.retryAt[key] = now.Add(time.Second) // the operation fails, and may have to undo its work
 			continue
 		}
@@ -104,7 +104,7 @@ func (w *Worker) nextVolumeRetry() time.Time {
 // The task's writes would be deleted with it.
 func (w *Worker) isRemovingDataOf(view *state.View, task string) bool {
 	for key := range w.volumes.removing {
-		if _, tasks := reconcile.VolumeUsers(view, key); slices.Contains(tasks, task) {
+		if _, tasks := volumes.Users(view, key); slices.Contains(tasks, task) {
 			return true
 		}
 	}
@@ -114,7 +114,7 @@ func (w *Worker) isRemovingDataOf(view *state.View, task string) bool {
 // removeVolume removes a volume and reports the result to the log.
 func (w *Worker) removeVolume(ctx context.Context, key string, e state.Entry[state.Volume]) error {
 	// The leader should prevent this. If it did not, keeping the data matters more than the request.
-	if _, tasks := reconcile.VolumeUsers(w.cfg.Log.View(), key); len(tasks) > 0 {
+	if _, tasks := volumes.Users(w.cfg.Log.View(), key); len(tasks) > 0 {
 		return fmt.Errorf("volume is in use by task %s", tasks[0])
 	}
 	vol := e.Value

@@ -9,9 +9,10 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/disk/writablemount"
+	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -25,7 +26,7 @@ func (w *Worker) useOfWorkCopy(key writablemount.Key) writablemount.Use {
 	return writablemount.Use{
 		HasStack: view.Stacks.Ref(key.Stack) != nil,
 		IsNeeded: isMounted || view.Volumes.Ref(state.VolumeKey(vol.Node, vol.Kind, vol.Name)) != nil,
-		IsLocked: reconcile.FindConflict(view, reconcile.VolumeRemove, "", vol) != nil,
+		IsLocked: volumes.FindConflict(view, volumes.VolumeRemove, "", vol) != nil,
 	}
 }
 
@@ -49,17 +50,17 @@ func (w *Worker) ResetWorkCopy(ctx context.Context, volume string) (int, error) 
 	return count, w.cfg.Log.Report(ctx, []state.Item{{state.Put(volume, e.Version, e.Value)}}, nil)
 }
 
-// maxEdited limits [reconcile.WrittenFiles.Edited].
+// maxEdited limits [volumes.WrittenFiles.Edited].
 const maxEdited = 3
 
 // SweepWorkCopies maintains the node's writable copies of repository files and their volume records, and describes those
 // with writes. The result is incomplete after an error. It may be called from any goroutine.
-func (w *Worker) SweepWorkCopies(ctx context.Context) (out []reconcile.WrittenFiles, err error) {
+func (w *Worker) SweepWorkCopies(ctx context.Context) (out []volumes.WrittenFiles, err error) {
 	if !w.cfg.Log.Settled() || w.host.Running.Load() == nil {
-		return nil, ErrUnavailable
+		return nil, runtime.ErrUnavailable
 	}
 	view := w.cfg.Log.View()
-	all, err := w.host.WorkCopies.Sweep(reconcile.MaxWrittenFiles,
+	all, err := w.host.WorkCopies.Sweep(volumes.MaxWrittenFiles,
 		func(key writablemount.Key) writablemount.Tasks { return w.host.WorkCopyTasks(ctx, key, "") },
 		w.useOfWorkCopy)
 	for _, s := range all {
@@ -67,7 +68,7 @@ func (w *Worker) SweepWorkCopies(ctx context.Context) (out []reconcile.WrittenFi
 		if len(s.Written) == 0 && s.Replaced == "" {
 			continue
 		}
-		files := reconcile.WrittenFiles{Stack: s.Stack, Source: s.Source, Path: s.Path, Replaced: s.Replaced}
+		files := volumes.WrittenFiles{Stack: s.Stack, Source: s.Source, Path: s.Path, Replaced: s.Replaced}
 		files.Edited = s.Edited[:min(len(s.Edited), maxEdited)]
 		isText := func(name string) bool { return !slices.Contains(s.Binary, name) }
 		files.EditedBinary = slices.DeleteFunc(slices.Clone(s.Edited), isText)
@@ -78,9 +79,9 @@ func (w *Worker) SweepWorkCopies(ctx context.Context) (out []reconcile.WrittenFi
 			if name = path.Join(s.Source, name); !s.IsDir {
 				name = s.Source
 			}
-			files.Files = append(files.Files, reconcile.WrittenFileID(name))
+			files.Files = append(files.Files, volumes.WrittenFileID(name))
 			if isBinary {
-				files.Binary = append(files.Binary, reconcile.WrittenFileID(name))
+				files.Binary = append(files.Binary, volumes.WrittenFileID(name))
 			}
 			for _, m := range mounts {
 				isRelative := m.Kind == manifest.MountContent || m.Kind == manifest.MountData
@@ -141,6 +142,6 @@ func mountsOfStack(view *state.View, stack string) (mounts []manifest.Mount) {
 // SweepCheckouts calls [Worker.SweepWorkCopies].
 //
 // Deprecated: Use [Worker.SweepWorkCopies].
-func (w *Worker) SweepCheckouts(ctx context.Context) ([]reconcile.WrittenFiles, error) {
+func (w *Worker) SweepCheckouts(ctx context.Context) ([]volumes.WrittenFiles, error) {
 	return w.SweepWorkCopies(ctx)
 }

@@ -11,9 +11,10 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/cluster/network"
 	"github.com/gitopsd/gitopsd/cluster/network/reach"
+	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/migration"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -42,15 +43,15 @@ type Worker struct {
 
 	// The loop owns the remaining fields.
 	containers     []converge.Container
-	containersByID map[string]Container    // as last observed
-	memory         map[string]*taskMemory  // by task
-	lastReports    map[string]state.Report // by task, from the last pass
-	memoryKills    map[string]*memoryKills // by container ID
-	refusedForks   map[string]refusedForks // by container ID
-	pendingEvents  []state.Event           // not yet proposed to the log
-	dirty          bool                    // any container may have changed
-	touched        map[string]bool         // IDs of containers that may have changed
-	isBehind       bool                    // the view of this pass may be from before the replica caught up
+	containersByID map[string]runtime.Container // as last observed
+	memory         map[string]*taskMemory       // by task
+	lastReports    map[string]state.Report      // by task, from the last pass
+	memoryKills    map[string]*memoryKills      // by container ID
+	refusedForks   map[string]refusedForks      // by container ID
+	pendingEvents  []state.Event                // not yet proposed to the log
+	dirty          bool                         // any container may have changed
+	touched        map[string]bool              // IDs of containers that may have changed
+	isBehind       bool                         // the view of this pass may be from before the replica caught up
 	reporting      bool
 	networks       map[string]network.Network
 	networkErrors  map[string]error // why a network could not be created; a new map in each pass
@@ -82,7 +83,7 @@ func New(cfg Config) *Worker {
 			Relist: cfg.Relist, Logger: log,
 		}),
 		cfg: cfg, log: log, events: make(chan func(), 256),
-		containersByID: map[string]Container{}, memory: map[string]*taskMemory{},
+		containersByID: map[string]runtime.Container{}, memory: map[string]*taskMemory{},
 		lastReports: map[string]state.Report{}, networks: map[string]network.Network{}, dirty: true,
 		touched: map[string]bool{}, memoryKills: map[string]*memoryKills{},
 		volumes: volumeState{removing: map[string]bool{}, retryAt: map[string]time.Time{}},
@@ -224,7 +225,7 @@ func (w *Worker) step(ctx context.Context, group *sync.WaitGroup, view *state.Vi
 		if w.host.HasImageGate() && len(a.Last.Images) == 0 {
 			a.Images = nil // a pinned image is pulled and checked too, before the task that it replaces stops
 		}
-		a.MayMigrate = func() bool { return reconcile.MayMigrate(view, a.Task) }
+		a.MayMigrate = func() bool { return migration.MayMigrate(view, a.Task) }
 	}
 	retryStart := w.startSuccessors(view, assigned, now)
 	routed := w.routingView(view)

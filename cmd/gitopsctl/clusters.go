@@ -14,7 +14,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/api/report"
 	"github.com/gitopsd/gitopsd/cmd/internal/contexts"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 	"github.com/gitopsd/gitopsd/sync/render"
 )
@@ -98,7 +98,7 @@ func (c *cli) statusOfAllContexts(ctx context.Context, target string, strict boo
 	var warnings []api.Concern
 	for _, r := range results {
 		var own []api.Concern
-		var stacks []reconcile.StackStatus
+		var stacks []status.StackStatus
 		if r.Status != nil {
 			own, stacks = concernsFrom(r.Status.Concerns, api.SeverityWarning), r.Status.Stacks
 		}

@@ -12,8 +12,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 )
 
 func (c *cli) nodeDrainCmd() *cobra.Command {
@@ -154,10 +154,10 @@ func (c *cli) drainState(ctx context.Context, id string) (_ state.Availability, 
 }
 
 type drainProgress struct {
-	pending     []string                  // tasks that have to stop and services that have to start
-	degraded    []reconcile.ServiceStatus // services that waiting will not repair
-	unreachable bool                      // the node cannot confirm that its tasks stopped
-	unswitched  []api.Standby             // whose switchover has failed or is impossible
+	pending     []string               // tasks that have to stop and services that have to start
+	degraded    []status.ServiceStatus // services that waiting will not repair
+	unreachable bool                   // the node cannot confirm that its tasks stopped
+	unswitched  []api.Standby          // whose switchover has failed or is impossible
 }
 
 // addSwitchovers waits for the services that leave a node for their standby copies, and for their old data to become
@@ -200,7 +200,7 @@ func drainProgressOf(st api.Status, node api.NodeInfo) (p drainProgress) {
 }
 
 // isStarting reports whether a task is on its way to ready without having failed or being blocked.
-func isStarting(t reconcile.TaskStatus) bool {
+func isStarting(t status.TaskStatus) bool {
 	if t.Desired == state.DesiredStop || t.Report.Failures > 0 || t.Report.Retry {
 		return false
 	}

@@ -13,7 +13,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cmd/internal/output"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -99,7 +99,7 @@ func (c *cli) events(ctx context.Context, o eventsOptions) error {
 
 // failedIn is the task that an event names by which a revision failed in its stack; nil = it tells of none.
 func failedIn(e api.EventInfo) []string {
-	if task := e.Reason.Task(e.Stack); task != "" && e.Kind == string(reconcile.ActFinish) && e.Service == "" {
+	if task := e.Reason.Task(e.Stack); task != "" && e.Kind == string(plan.ActFinish) && e.Service == "" {
 		return []string{task}
 	}
 	return nil

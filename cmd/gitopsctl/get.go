@@ -12,8 +12,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -70,7 +70,7 @@ func (c *cli) get(ctx context.Context, o getOptions) error {
 	if err != nil {
 		return err
 	}
-	var services []reconcile.ServiceStatus
+	var services []status.ServiceStatus
 	for _, s := range st.Stacks {
 		services = append(services, s.Services...)
 	}
@@ -83,7 +83,7 @@ func (c *cli) get(ctx context.Context, o getOptions) error {
 		}
 		return c.print(serviceTable(services, true), list(services))
 	case "tasks":
-		var tasks []reconcile.TaskStatus
+		var tasks []status.TaskStatus
 		for _, s := range services {
 			tasks = append(tasks, s.Tasks...)
 		}
@@ -99,7 +99,7 @@ func (c *cli) get(ctx context.Context, o getOptions) error {
 // list is never null for a program.
 func list[T any](l []T) []T { return append([]T{}, l...) }
 
-func serviceTable(services []reconcile.ServiceStatus, long bool) *table {
+func serviceTable(services []status.ServiceStatus, long bool) *table {
 	t := &table{columns: []string{"SERVICE", "HEALTH", "TASKS", "UPDATED", "IMAGE", "PORTS"}, wide: []string{"MODE", "STEP", "REVISION", "REASON"}}
 	for _, s := range services {
 		name := s.Name
@@ -128,7 +128,7 @@ func serviceTable(services []reconcile.ServiceStatus, long bool) *table {
 }
 
 // runningImage returns the image of a service, after the one that serves if no ready task has the new one.
-func runningImage(s reconcile.ServiceStatus) string {
+func runningImage(s status.ServiceStatus) string {
 	serving := ""
 	for _, t := range s.Tasks {
 		if t.Desired == state.DesiredRun && t.Report.Running() && t.Report.Ready() && serving != s.Image {
@@ -168,12 +168,12 @@ func ports(ps []manifest.Port) string {
 }
 
 // listed says whether a task is among those that run or should run. Runs of a schedule that are over are not.
-func listed(s reconcile.ServiceStatus, t reconcile.TaskStatus) bool {
+func listed(s status.ServiceStatus, t status.TaskStatus) bool {
 	return t.Desired != state.DesiredStop && !(s.Schedule != nil && t.Over())
 }
 
 // taskTable lists the tasks of services: with all, those too that are being stopped or are gone.
-func taskTable(c *cli, services []reconcile.ServiceStatus, all bool) *table {
+func taskTable(c *cli, services []status.ServiceStatus, all bool) *table {
 	t := &table{columns: []string{"TASK", "NODE", "PHASE", "HEALTH", "RESTARTS", "SINCE", "REASON"},
 		wide: []string{"DESIRED", "IMAGE", "REVISION"}}
 	for _, s := range services {

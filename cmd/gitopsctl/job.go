@@ -13,8 +13,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/jobs"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -28,19 +29,19 @@ changes.`,
 
 // job is a service whose tasks are meant to end, as a program reads it.
 type job struct {
-	Service  string                 `json:"service"`            // stack/service
-	Schedule *manifest.Schedule     `json:"schedule,omitempty"` // without one it runs once for each change of its own
-	Next     time.Time              `json:"next,omitzero"`      // tick of the schedule
-	Began    time.Time              `json:"began,omitzero"`     // the last run that is over, with all of its tasks
-	Ended    time.Time              `json:"ended,omitzero"`     // it, too
-	Last     *reconcile.TaskStatus  `json:"last,omitempty"`     // task of that run; of several one that failed, or else the one that ended last
-	Running  []string               `json:"running"`            // tasks
-	Waiting  []string               `json:"waiting,omitempty"`  // tasks that do not run yet, or not again yet
-	runs     []reconcile.TaskStatus // those that are kept, oldest first
+	Service  string              `json:"service"`            // stack/service
+	Schedule *manifest.Schedule  `json:"schedule,omitempty"` // without one it runs once for each change of its own
+	Next     time.Time           `json:"next,omitzero"`      // tick of the schedule
+	Began    time.Time           `json:"began,omitzero"`     // the last run that is over, with all of its tasks
+	Ended    time.Time           `json:"ended,omitzero"`     // it, too
+	Last     *status.TaskStatus  `json:"last,omitempty"`     // task of that run; of several one that failed, or else the one that ended last
+	Running  []string            `json:"running"`            // tasks
+	Waiting  []string            `json:"waiting,omitempty"`  // tasks that do not run yet, or not again yet
+	runs     []status.TaskStatus // those that are kept, oldest first
 }
 
 // jobsOf are the jobs among services.
-func jobsOf(services []reconcile.ServiceStatus) []job {
+func jobsOf(services []status.ServiceStatus) []job {
 	out := []job{}
 	for _, s := range services {
 		if s.Schedule == nil && s.Mode != manifest.ReplicatedJob && s.Mode != manifest.GlobalJob {
@@ -52,7 +53,7 @@ func jobsOf(services []reconcile.ServiceStatus) []job {
 				j.runs = append(j.runs, t)
 			}
 		}
-		slices.SortFunc(j.runs, func(a, b reconcile.TaskStatus) int { return cmp.Compare(a.Gen, b.Gen) })
+		slices.SortFunc(j.runs, func(a, b status.TaskStatus) int { return cmp.Compare(a.Gen, b.Gen) })
 		for _, t := range j.runs {
 			switch {
 			case t.Over():
@@ -63,7 +64,7 @@ func jobsOf(services []reconcile.ServiceStatus) []job {
 			}
 		}
 		if s.Schedule != nil {
-			if last := reconcile.LastRun(j.runs); last != nil {
+			if last := status.LastRun(j.runs); last != nil {
 				j.Last, j.Began, j.Ended = last, last.Made, endOf(*last)
 			}
 		} else {
@@ -129,7 +130,7 @@ func (c *cli) jobTable(jobs []job) *table {
 }
 
 // runTable lists runs, newest first. A run goes by the generation of its task, which no other one of the service has.
-func (c *cli) runTable(runs []reconcile.TaskStatus) *table {
+func (c *cli) runTable(runs []status.TaskStatus) *table {
 	t := &table{columns: []string{"RUN", "NODE", "STARTED", "TOOK", "OUTCOME", "REASON"},
 		wide: []string{"TASK", "REVISION", "WHY"}}
 	for _, r := range slices.Backward(runs) {
@@ -139,7 +140,7 @@ func (c *cli) runTable(runs []reconcile.TaskStatus) *table {
 	return t
 }
 
-func tookOf(t reconcile.TaskStatus) string {
+func tookOf(t status.TaskStatus) string {
 	if !t.Over() {
 		return ""
 	}
@@ -147,7 +148,7 @@ func tookOf(t reconcile.TaskStatus) string {
 }
 
 // endOf is when a task that is over ended.
-func endOf(t reconcile.TaskStatus) time.Time {
+func endOf(t status.TaskStatus) time.Time {
 	if t.Ended.IsZero() {
 		return t.Since
 	}
@@ -159,15 +160,15 @@ func between(began, ended time.Time) string {
 }
 
 // outcomeOf says how a run ended, or how far it is.
-func outcomeOf(t reconcile.TaskStatus) cell {
-	if t.End.ID == reconcile.ReasonReplacedRun && t.Over() {
+func outcomeOf(t status.TaskStatus) cell {
+	if t.End.ID == jobs.ReasonReplacedRun && t.Over() {
 		return cell{"replaced", warn}
 	}
 	return word(cmp.Or(string(t.Report.Phase), "pending"))
 }
 
 // runReason says why a run did not end well.
-func runReason(t reconcile.TaskStatus) string {
+func runReason(t status.TaskStatus) string {
 	why := t.End
 	if why.ID == "" {
 		why = t.Report.Reason
@@ -300,7 +301,7 @@ func (c *cli) jobRun(ctx context.Context, o jobRunOptions) error {
 	if err := c.print(c.runTable(runs), runs); err != nil {
 		return err
 	}
-	failed := slices.IndexFunc(runs, func(t reconcile.TaskStatus) bool { return t.Report.Phase == state.PhaseFailed })
+	failed := slices.IndexFunc(runs, func(t status.TaskStatus) bool { return t.Report.Phase == state.PhaseFailed })
 	if failed < 0 {
 		return nil
 	}
@@ -309,16 +310,16 @@ func (c *cli) jobRun(ctx context.Context, o jobRunOptions) error {
 }
 
 // awaitRun waits until the tasks are over that a request made.
-func (c *cli) awaitRun(ctx context.Context, op api.Operation) ([]reconcile.TaskStatus, error) {
-	var runs []reconcile.TaskStatus
+func (c *cli) awaitRun(ctx context.Context, op api.Operation) ([]status.TaskStatus, error) {
+	var runs []status.TaskStatus
 	told := ""
 	err := c.until(ctx, op.Stack, 0, func(st api.Status) (bool, error) {
-		i := slices.IndexFunc(st.Stacks[0].Services, func(s reconcile.ServiceStatus) bool { return s.Name == op.Service })
+		i := slices.IndexFunc(st.Stacks[0].Services, func(s status.ServiceStatus) bool { return s.Name == op.Service })
 		if i < 0 {
 			return false, fmt.Errorf("job %s/%s was removed during the wait", op.Stack, op.Service)
 		}
 		svc, begun := st.Stacks[0].Services[i], len(runs) > 0
-		runs = slices.DeleteFunc(slices.Clone(svc.Tasks), func(t reconcile.TaskStatus) bool {
+		runs = slices.DeleteFunc(slices.Clone(svc.Tasks), func(t status.TaskStatus) bool {
 			return t.Request != op.ID || t.Desired == state.DesiredStop
 		})
 		switch {
@@ -330,7 +331,7 @@ func (c *cli) awaitRun(ctx context.Context, op api.Operation) ([]reconcile.TaskS
 				c.note("waiting: %s", reason(why))
 			}
 			return false, nil
-		case slices.ContainsFunc(runs, func(t reconcile.TaskStatus) bool { return !t.Over() }):
+		case slices.ContainsFunc(runs, func(t status.TaskStatus) bool { return !t.Over() }):
 			return false, nil
 		}
 		return svc.Schedule != nil || len(runs) >= svc.Desired || svc.Step == state.StepPaused, nil
@@ -381,12 +382,12 @@ func (c *cli) jobLogs(ctx context.Context, name, run string, o logsOptions) erro
 	if err != nil {
 		return err
 	}
-	i, last := len(j.runs)-1, slices.DeleteFunc(slices.Clone(j.runs), func(t reconcile.TaskStatus) bool {
+	i, last := len(j.runs)-1, slices.DeleteFunc(slices.Clone(j.runs), func(t status.TaskStatus) bool {
 		return t.Earlier
 	})
 	switch {
 	case run != "":
-		if i = slices.IndexFunc(j.runs, func(t reconcile.TaskStatus) bool { return strconv.Itoa(t.Gen) == run || t.ID == run }); i < 0 {
+		if i = slices.IndexFunc(j.runs, func(t status.TaskStatus) bool { return strconv.Itoa(t.Gen) == run || t.ID == run }); i < 0 {
 			return fmt.Errorf("%s has no run %s: `gitopsctl job ls %s` lists the retained runs", name, run, name)
 		}
 	case i < 0:
@@ -394,7 +395,7 @@ func (c *cli) jobLogs(ctx context.Context, name, run string, o logsOptions) erro
 	case j.Schedule == nil && len(last) > 1: // its tasks are one run
 		o.target = name
 		for _, t := range allTasks(st) {
-			if t.Stack+"/"+t.Service == name && !slices.ContainsFunc(last, func(l reconcile.TaskStatus) bool { return l.ID == t.ID }) {
+			if t.Stack+"/"+t.Service == name && !slices.ContainsFunc(last, func(l status.TaskStatus) bool { return l.ID == t.ID }) {
 				o.without = append(o.without, t.ID)
 			}
 		}
@@ -417,21 +418,21 @@ func (c *cli) followRun(ctx context.Context, o logsOptions) error {
 	defer cancel()
 	stack, _, _ := strings.Cut(o.target, "/")
 	q.Stack, q.Task = stack, o.target
-	reached := func(far func(reconcile.TaskStatus) bool) func(api.Status) (bool, error) {
+	reached := func(far func(status.TaskStatus) bool) func(api.Status) (bool, error) {
 		return func(st api.Status) (bool, error) {
 			tasks := allTasks(st)
-			i := slices.IndexFunc(tasks, func(t reconcile.TaskStatus) bool { return t.ID == o.target })
+			i := slices.IndexFunc(tasks, func(t status.TaskStatus) bool { return t.ID == o.target })
 			return i < 0 || far(tasks[i]), nil
 		}
 	}
-	if err := c.until(ctx, stack, 0, reached(func(t reconcile.TaskStatus) bool { return t.Report.Attempt > 0 && t.Report.Phase != state.PhasePulling })); err != nil {
+	if err := c.until(ctx, stack, 0, reached(func(t status.TaskStatus) bool { return t.Report.Attempt > 0 && t.Report.Phase != state.PhasePulling })); err != nil {
 		return err
 	}
 	following, stop := context.WithCancel(ctx)
 	defer stop()
 	ended := make(chan error, 1)
 	go func() {
-		ended <- c.until(following, stack, 0, reached(reconcile.TaskStatus.Over))
+		ended <- c.until(following, stack, 0, reached(status.TaskStatus.Over))
 		stop()
 	}()
 	p, same := logPrinter{c: c, o: o, one: true, stack: stack}, 0

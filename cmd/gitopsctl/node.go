@@ -13,8 +13,9 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cmd/internal/output"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 )
 
 func (c *cli) nodeCmd() *cobra.Command {
@@ -136,7 +137,7 @@ func (c *cli) showNode(ctx context.Context, ref string) error {
 	for _, row := range [][2]string{
 		{"id", n.ID}, {"state", presence}, {"role", roleName(n.Role, n.Restricted)}, {"availability", n.State()},
 		{"platform", n.Platform}, {"version", n.Version},
-		{"stuck", reconcile.StuckMessage(n.Stuck)}, {"cpu", reserved(n.ReservedCPU, n.CPU) + " reserved"},
+		{"stuck", nodes.StuckMessage(n.Stuck)}, {"cpu", reserved(n.ReservedCPU, n.CPU) + " reserved"},
 		{"memory", reservedMemory(n) + " reserved"},
 		{"addresses", n.Block}, {"hostname", n.Hostname}, {"address", n.Addr}, {"port", n.Port}, {"gossip", n.Gossip}, {"certificate", certificate},
 		{"data", n.DataRoot}, {"labels", labels(n.Labels)}, {"engine labels", labels(n.EngineLabels)},
@@ -156,10 +157,10 @@ func (c *cli) showNode(ctx context.Context, ref string) error {
 	if err != nil {
 		return err
 	}
-	var services []reconcile.ServiceStatus
+	var services []status.ServiceStatus
 	for _, s := range st.Stacks {
 		for _, svc := range s.Services {
-			svc.Tasks = slices.DeleteFunc(svc.Tasks, func(t reconcile.TaskStatus) bool { return t.Node != n.ID })
+			svc.Tasks = slices.DeleteFunc(svc.Tasks, func(t status.TaskStatus) bool { return t.Node != n.ID })
 			services = append(services, svc)
 		}
 	}

@@ -13,8 +13,8 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/api/report"
 	"github.com/gitopsd/gitopsd/cmd/internal/output"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -106,14 +106,14 @@ func (c *cli) paint(s style, text string) string { return s.Paint(text, c.useCol
 // styleOf is the colour of a status word.
 func styleOf(word string) style {
 	switch word {
-	case string(reconcile.Synced), string(reconcile.Healthy), string(state.Deployed), api.SourceFollowing, string(state.HealthHealthy),
+	case string(status.Synced), string(status.Healthy), string(state.Deployed), api.SourceFollowing, string(state.HealthHealthy),
 		string(state.PhaseComplete), api.NodeAlive:
 		return good
-	case string(reconcile.Blocked), string(reconcile.Failed), string(reconcile.Degraded), string(state.Stalled), api.SourceFailing,
-		string(state.PhaseFailed), string(state.HealthUnhealthy), string(reconcile.Missing), string(manifest.Error), api.NodeGone,
+	case string(status.Blocked), string(status.Failed), string(status.Degraded), string(state.Stalled), api.SourceFailing,
+		string(state.PhaseFailed), string(state.HealthUnhealthy), string(status.Missing), string(manifest.Error), api.NodeGone,
 		api.LabelCanaryFailing:
 		return bad
-	case string(reconcile.OutOfSync), string(reconcile.Progressing), string(reconcile.Suspended), string(state.RolledBack),
+	case string(status.OutOfSync), string(status.Progressing), string(status.Suspended), string(state.RolledBack),
 		string(state.Aborted), api.SourceWaiting, string(manifest.Warn), string(state.HealthStarting), string(state.HealthUnready), api.NodeHeld, api.NodeSilent,
 		api.LabelPartlyRolledBack, api.LabelAwaitingPromotion:
 		return warn

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 )
 
 // This file resolves the names that Kubernetes gives to pods and containers.
@@ -25,7 +25,7 @@ func resolvePod(st api.Status, target string) (string, error) {
 			continue
 		}
 		name := fmt.Sprintf("%s.%d", t.Key(), t.Slot)
-		if isSuccessor := func(o reconcile.TaskStatus) bool {
+		if isSuccessor := func(o status.TaskStatus) bool {
 			return o.Key() == t.Key() && o.Slot == t.Slot && o.Pod != t.Pod
 		}; slices.ContainsFunc(allTasks(st), isSuccessor) {
 			name = t.ID

@@ -14,8 +14,8 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cmd/internal/output"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -34,7 +34,7 @@ func (c *cli) startProgress(ctx context.Context, sources []string, stack string)
 		st.Sources = slices.DeleteFunc(st.Sources, func(s api.SourceStatus) bool {
 			return !slices.Contains(sources, s.Name)
 		})
-		st.Stacks = slices.DeleteFunc(st.Stacks, func(s reconcile.StackStatus) bool {
+		st.Stacks = slices.DeleteFunc(st.Stacks, func(s status.StackStatus) bool {
 			return !slices.Contains(sources, s.Source)
 		})
 		return st
@@ -116,7 +116,7 @@ func progressRows(st api.Status) (rows [][]output.Cell) {
 }
 
 // currentActivity says what a service is waiting for. An image pull, with its bytes, comes first.
-func currentActivity(svc reconcile.ServiceStatus) string {
+func currentActivity(svc status.ServiceStatus) string {
 	for _, t := range svc.Tasks {
 		if t.Desired != state.DesiredStop && t.Report.Phase == state.PhasePulling {
 			return cmp.Or(t.Report.Reason.Message, "pulling image "+t.Image)

@@ -9,8 +9,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 )
 
 func (c *cli) psCmd() *cobra.Command {
@@ -41,7 +42,7 @@ func (c *cli) ps(ctx context.Context, stack string, all bool) error {
 		return err
 	}
 	t := taskTable(c, nil, all)
-	tasks := []reconcile.TaskStatus{}
+	tasks := []status.TaskStatus{}
 	for _, s := range st.Stacks {
 		more := taskTable(c, s.Services, all)
 		t.rows, t.names = append(t.rows, more.rows...), append(t.names, more.names...)
@@ -65,14 +66,14 @@ func (c *cli) ps(ctx context.Context, stack string, all bool) error {
 }
 
 // addUnplaced adds a row for the tasks of a service that fit on no node, and therefore do not exist yet.
-func addUnplaced(t *table, svc reconcile.ServiceStatus) {
+func addUnplaced(t *table, svc status.ServiceStatus) {
 	missing := svc.Desired
 	for _, k := range svc.Tasks {
 		if k.Desired != state.DesiredStop {
 			missing--
 		}
 	}
-	if svc.Reason.ID != reconcile.ReasonNoPlace || missing <= 0 {
+	if svc.Reason.ID != plan.ReasonNoPlace || missing <= 0 {
 		return
 	}
 	name := fmt.Sprintf("%s (%s)", state.ServiceKey(svc.Stack, svc.Name), plural(missing, "task"))

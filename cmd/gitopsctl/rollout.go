@@ -12,8 +12,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 )
 
 func (c *cli) rolloutCmd() *cobra.Command {
@@ -55,8 +56,8 @@ required, a service or route is down, or the newest revision is not being deploy
 }
 
 // rolloutOf finds the services that a rollout command is about.
-func rolloutOf(st reconcile.StackStatus, service string) ([]reconcile.ServiceStatus, error) {
-	var found []reconcile.ServiceStatus
+func rolloutOf(st status.StackStatus, service string) ([]status.ServiceStatus, error) {
+	var found []status.ServiceStatus
 	var known []string
 	for _, s := range st.Services {
 		known = append(known, s.Name)
@@ -80,7 +81,7 @@ func (c *cli) rolloutStatus(ctx context.Context, stack, service string) error {
 	if err != nil {
 		return err
 	}
-	services := []reconcile.ServiceStatus{}
+	services := []status.ServiceStatus{}
 	t := &table{columns: []string{"SERVICE", "ROLLOUT", "UPDATED", "READY", "REVISION", "REASON"}}
 	code := exitOK
 	for _, one := range st.Stacks {
@@ -113,7 +114,7 @@ func (c *cli) rolloutStatus(ctx context.Context, stack, service string) error {
 // noteVerdict prints what the rollouts of a stack do not show, and returns the exit code for it. If a service is
 // named, the failures of others do not count. shown is the exit code of the rollouts.
 func (c *cli) noteVerdict(v api.Verdict, service string, shown int) int {
-	if v.Reason.ID == reconcile.ReasonPinned {
+	if v.Reason.ID == plan.ReasonPinned {
 		c.note("%s is pinned: %s", v.Stack, reason(v.Reason))
 		return exitStuck
 	}
@@ -217,13 +218,13 @@ type rolloutRow struct {
 	hasEnded bool
 }
 
-func rolloutRowOf(v api.Verdict, stack reconcile.StackStatus, s reconcile.ServiceStatus) rolloutRow {
+func rolloutRowOf(v api.Verdict, stack status.StackStatus, s status.ServiceStatus) rolloutRow {
 	end, why := v.OfService(stack, s)
 	row := rolloutRow{state: string(end), why: cmp.Or(why, rolloutReason(s)), hasEnded: end != ""}
 	switch {
 	case row.hasEnded:
 		row.code = endCode(end)
-	case s.Step == state.StepRollback || v.Reason.ID == reconcile.ReasonRollingBack:
+	case s.Step == state.StepRollback || v.Reason.ID == plan.ReasonRollingBack:
 		row.state = "rolling back"
 	default:
 		row.state = cmp.Or(api.LabelOfStep(row.why), string(s.Step), string(state.StepMonitoring))
@@ -232,7 +233,7 @@ func rolloutRowOf(v api.Verdict, stack reconcile.StackStatus, s reconcile.Servic
 }
 
 // rolloutReason is what there is to say of a rollout beside its numbers. A canary's step has them in it.
-func rolloutReason(s reconcile.ServiceStatus) state.Reason {
+func rolloutReason(s status.ServiceStatus) state.Reason {
 	if s.Canary.ID != "" && (s.Reason == s.Canary || s.Reason.ID == "") {
 		return s.Canary
 	}

@@ -12,8 +12,8 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/api/report"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -70,7 +70,7 @@ func (c *cli) statusOf(ctx context.Context, target string) (api.Status, error) {
 	target, _ = resolveJoined(st.Stacks, target)
 	_, service, _ = strings.Cut(target, "/")
 	s := &st.Stacks[0]
-	i := slices.IndexFunc(s.Services, func(svc reconcile.ServiceStatus) bool { return svc.Name == service })
+	i := slices.IndexFunc(s.Services, func(svc status.ServiceStatus) bool { return svc.Name == service })
 	if i < 0 {
 		return st, api.NotFoundf("service", target, serviceNames(st))
 	}
@@ -95,7 +95,7 @@ func (c *cli) status(ctx context.Context, target, node string, strict bool) erro
 		return err
 	}
 	if node != "" {
-		needsNode := func(s reconcile.StackStatus) bool { return s.Node == node || s.AbsentNode == node }
+		needsNode := func(s status.StackStatus) bool { return s.Node == node || s.AbsentNode == node }
 		if err := c.checkNodeName(ctx, node, slices.ContainsFunc(st.Stacks, needsNode)); err != nil {
 			return err
 		}
@@ -243,12 +243,12 @@ func activity(o state.Outcome) string {
 	return "rolling out"
 }
 
-func outcomeCell(s *reconcile.StackStatus) cell {
+func outcomeCell(s *status.StackStatus) cell {
 	return word(cmp.Or(api.LabelOf(s), string(s.Outcome.Kind)))
 }
 
 // runs names the revisions that a stack runs now.
-func runs(s *reconcile.StackStatus) string {
+func runs(s *status.StackStatus) string {
 	if versions := api.VersionsOf(s); versions != "" {
 		return versions
 	}
@@ -262,14 +262,14 @@ func runs(s *reconcile.StackStatus) string {
 	return revision(o.Revision)
 }
 
-func stackTable(c *cli, stacks []reconcile.StackStatus) *table {
+func stackTable(c *cli, stacks []status.StackStatus) *table {
 	return stackTableWith(c, stacks, slices.ContainsFunc(stacks, isListed))
 }
 
-func isListed(s reconcile.StackStatus) bool { return s.Node != "" }
+func isListed(s status.StackStatus) bool { return s.Node != "" }
 
 // stackTableWith has the column NODE only if hasNodes is set.
-func stackTableWith(c *cli, stacks []reconcile.StackStatus, hasNodes bool) *table {
+func stackTableWith(c *cli, stacks []status.StackStatus, hasNodes bool) *table {
 	t := &table{columns: []string{"STACK", "SYNC", "HEALTH", "OUTCOME", "TASKS", "REVISION", "SINCE"}, wide: []string{"SOURCE", "REASON"}}
 	if hasNodes {
 		t.columns = slices.Insert(t.columns, 1, "NODE")
@@ -300,7 +300,7 @@ func stackTableWith(c *cli, stacks []reconcile.StackStatus, hasNodes bool) *tabl
 }
 
 // writeStack prints one stack, without what its concerns already say.
-func (c *cli) writeStack(s reconcile.StackStatus, concerns []api.Concern) {
+func (c *cli) writeStack(s status.StackStatus, concerns []api.Concern) {
 	field := func(name string, v cell) {
 		fmt.Fprintf(c.out, "%-10s %s\n", name, c.paint(v.style, cleanLine(v.text)))
 	}
@@ -311,7 +311,7 @@ func (c *cli) writeStack(s reconcile.StackStatus, concerns []api.Concern) {
 	}
 	field("Sync", word(string(s.Sync)))
 	health := word(string(s.Health))
-	if s.Suspended && s.Health != reconcile.Suspended {
+	if s.Suspended && s.Health != status.Suspended {
 		health.text += " (suspended: new commits are not deployed)"
 	}
 	field("Health", health)
@@ -352,7 +352,7 @@ func (c *cli) writeStack(s reconcile.StackStatus, concerns []api.Concern) {
 }
 
 // writeProblemsOf prints the problems of a stack's files, without those that its concerns state.
-func (c *cli) writeProblemsOf(s reconcile.StackStatus, concerns []api.Concern) {
+func (c *cli) writeProblemsOf(s status.StackStatus, concerns []api.Concern) {
 	problems := slices.DeleteFunc(slices.Clone(s.Problems), func(p manifest.Problem) bool {
 		isRejection := p.Severity == manifest.Error && slices.ContainsFunc(s.Reasons, func(r state.Reason) bool {
 			return r.Message == p.String()

@@ -10,8 +10,8 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cmd/internal/await"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 )
 
 func (c *cli) stopCmd() *cobra.Command {
@@ -62,8 +62,8 @@ func (c *cli) awaitStopped(ctx context.Context, stack, service string) error {
 	if joined == "" {
 		return await.Stopped(ctx, c.daemon(), stack, service)
 	}
-	return await.Stack(ctx, c.daemon(), stack, func(status reconcile.StackStatus) (string, error) {
-		for _, t := range allTasks(api.Status{Stacks: []reconcile.StackStatus{status}}) {
+	return await.Stack(ctx, c.daemon(), stack, func(stackStatus status.StackStatus) (string, error) {
+		for _, t := range allTasks(api.Status{Stacks: []status.StackStatus{stackStatus}}) {
 			if state.ServiceKey(t.Stack, t.Service) != host || t.Node == "" || t.Over() {
 				continue
 			}

@@ -12,8 +12,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
+	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -146,7 +149,7 @@ func (c *cli) syncAll(ctx context.Context, o syncOptions) error {
 			return err
 		}
 	}
-	isOfOtherSource := func(s reconcile.StackStatus) bool { return !slices.Contains(sourceNames(st), s.Source) }
+	isOfOtherSource := func(s status.StackStatus) bool { return !slices.Contains(sourceNames(st), s.Source) }
 	switch {
 	case len(st.Only) > 0 && o.target == "" && (len(st.Sources) == 0 || slices.ContainsFunc(st.Stacks, isOfOtherSource)):
 		return fmt.Errorf("specify a stack: this access token is limited to %s", strings.Join(st.Only, ", "))
@@ -335,7 +338,7 @@ func (c *cli) watchEnds(ctx context.Context, source, stack string, after uint64,
 func nameFailedCommits(ends []api.Progress, st api.Status) {
 	for i := range ends {
 		p := &ends[i]
-		at := slices.IndexFunc(st.Stacks, func(s reconcile.StackStatus) bool { return s.Name == p.Stack })
+		at := slices.IndexFunc(st.Stacks, func(s status.StackStatus) bool { return s.Name == p.Stack })
 		hasFailed := p.End == api.EndRolledBack || p.End == api.EndStalled
 		if at >= 0 && hasFailed && p.End == api.Ending(st.Stacks[at].Outcome.Kind) {
 			p.Revision = st.Stacks[at].Outcome.Revision
@@ -357,7 +360,7 @@ func (c *cli) firstChange(ctx context.Context, st api.Status, synced api.Result)
 	// Only events remain of a removed stack. Without them, every failure counts.
 	events, _ := c.daemon().Events(ctx, api.EventQuery{Tail: -1})
 	for _, e := range events {
-		if e.Kind == string(reconcile.ActRemove) && e.Source == synced.Source && e.Revision == synced.Revision {
+		if e.Kind == string(plan.ActRemove) && e.Source == synced.Source && e.Revision == synced.Revision {
 			return e.Time
 		}
 	}
@@ -397,7 +400,7 @@ func (c *cli) reportEnds(ctx context.Context, ends []api.Progress, earlier, unto
 		if hasFailed && !slices.Contains(earlier, p.Stack) {
 			c.tellLastWords(ctx, p.Stack, p.Reason)
 		}
-		if p.End == api.EndBlocked && p.Reason.Is(state.ClassStep) && slices.Contains(earlier, p.Stack) {
+		if p.End == api.EndBlocked && p.Reason.Is(catalog.ClassStep) && slices.Contains(earlier, p.Stack) {
 			c.noteWrapped(p.Stack + ": its waiting rollout is that of an earlier commit, and does not count")
 		}
 		if _, isReported := down[p.Stack]; !isReported && hasUnreadyTasks(&p) {
@@ -416,7 +419,7 @@ func hasUnreadyTasks(p *api.Progress) bool {
 
 // codeOfEnds returns the highest exit code. A stack that has only followed another one's failure does not count.
 func codeOfEnds(ends []api.Progress, down map[string]api.Concern) (code int) {
-	isTied := func(p api.Progress) bool { return p.Reason.ID == reconcile.ReasonTied }
+	isTied := func(p api.Progress) bool { return p.Reason.ID == plan.ReasonTied }
 	hasCulprit := slices.ContainsFunc(ends, func(p api.Progress) bool { return !isTied(p) && endCode(p.End) != exitOK })
 	for _, p := range ends {
 		if _, isDown := down[p.Stack]; isDown {
@@ -541,12 +544,12 @@ func progressOf(p api.Progress) string {
 	if p.End != "" {
 		return p.Describe()
 	}
-	if p.Reason.ID == reconcile.ReasonPruned {
+	if p.Reason.ID == plan.ReasonPruned {
 		return fmt.Sprintf("removing, %s ready", plural(p.Ready, "task"))
 	}
 	far := fmt.Sprintf("%d of %d tasks updated, %d ready", p.Updated, p.Desired, p.Ready)
 	switch p.Reason.ID {
-	case "", reconcile.ReasonProgress, reconcile.ReasonDependency: // that much is to be expected
+	case "", plan.ReasonProgress, rollout.ReasonDependency: // that much is to be expected
 		if p.IsWatched {
 			return "the new version serves; watching it for failures"
 		}

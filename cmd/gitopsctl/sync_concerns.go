@@ -7,8 +7,9 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cmd/internal/await"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 )
 
 // A deployed stack that is down has outageChecks times progressInterval to come back, as after a restart. It has
@@ -94,11 +95,11 @@ func areFailuresStarting(st api.Status, stacks []string) bool {
 
 // isStartingAfterLoss reports whether a task is at any step between its node's reboot and its readiness, and has met no
 // obstacle.
-func isStartingAfterLoss(t reconcile.TaskStatus) bool {
+func isStartingAfterLoss(t status.TaskStatus) bool {
 	r := t.Report
 	wasLost := r.Reason.ID == state.ReasonLost || r.Ended.ID == state.ReasonLost
 	awaitsFirstProbe := r.Reason.ID == state.ReasonUnready && r.Health == state.HealthStarting
-	isWaiting := r.Reason.ID == state.ReasonOrder || r.Reason.Is(state.ClassWaiting) || awaitsFirstProbe
+	isWaiting := r.Reason.ID == state.ReasonOrder || r.Reason.Is(catalog.ClassWaiting) || awaitsFirstProbe
 	hasObstacle := r.Reason.ID != "" && !isWaiting
 	return wasLost && !hasObstacle && !r.Ready() && t.Desired == state.DesiredRun
 }

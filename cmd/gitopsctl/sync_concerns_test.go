@@ -4,9 +4,9 @@ import (
 	"testing"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 )
 
 func TestEachStepAfterARebootCountsAsStarting(t *testing.T) {
@@ -25,12 +25,12 @@ func TestEachStepAfterARebootCountsAsStarting(t *testing.T) {
 		"no data":    {state.Report{Phase: state.PhaseWaiting, Ended: lost, Reason: state.Reason{ID: "data.missing"}}, false},
 		"crashed":    {state.Report{Phase: state.PhaseWaiting, Ended: state.Reason{ID: converge.ReasonExit}}, false},
 	} {
-		task := reconcile.TaskStatus{Report: test.report}
+		task := status.TaskStatus{Report: test.report}
 		task.ID = "db/store.1.1"
 		task.Desired = state.DesiredRun
-		service := reconcile.ServiceStatus{Name: "store", Tasks: []reconcile.TaskStatus{task}}
+		service := status.ServiceStatus{Name: "store", Tasks: []status.TaskStatus{task}}
 		st := api.Status{
-			Stacks:   []reconcile.StackStatus{{Name: "db", Services: []reconcile.ServiceStatus{service}}},
+			Stacks:   []status.StackStatus{{Name: "db", Services: []status.ServiceStatus{service}}},
 			Verdicts: []api.Verdict{{Progress: api.Progress{Stack: "db"}, Failure: &api.Concern{Subject: "db/store", Task: task.ID}}},
 		}
 		if got := areFailuresStarting(st, []string{"db"}); got != test.want {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -13,7 +14,7 @@ type progressLog map[[2]string]bool
 // next returns the line for a stack's progress, or "" if that is no new step. An expected wait, such as that for a
 // dependency, is named once.
 func (printed progressLog) next(p api.Progress) string {
-	isExpected := state.TraitsOf(p.Reason.ID).Fault == state.NoFault && p.Reason.Is(state.ClassGate|state.ClassSymptom)
+	isExpected := catalog.Lookup(p.Reason.ID).Fault == catalog.NoFault && p.Reason.Is(catalog.ClassGate|catalog.ClassSymptom)
 	if isExpected && !printed.add(p.Stack, cmp.Or(string(p.Reason.Cause.Code), p.Reason.ID)) {
 		p.Reason = state.Reason{}
 		p.IsWatched = false

@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 )
 
 // taskHelp tells how a task is named on the command line.
@@ -17,14 +17,14 @@ const taskHelp = `TASK is shop/web.1.3 (slot 1, generation 3), shop/web.1 (the c
 shop/web (the first running task). For Kubernetes workloads it may be a pod, such as shop/db-0.`
 
 // findTask finds the task that a person means.
-func (c *cli) findTask(ctx context.Context, name string) (reconcile.TaskStatus, error) {
+func (c *cli) findTask(ctx context.Context, name string) (status.TaskStatus, error) {
 	task, _, err := c.findContainer(ctx, name, "")
 	return task, err
 }
 
 // findContainer is findTask that also returns the container that is wanted, or else the joined service that the name is
 // that of.
-func (c *cli) findContainer(ctx context.Context, name, wanted string) (task reconcile.TaskStatus, container string, err error) {
+func (c *cli) findContainer(ctx context.Context, name, wanted string) (task status.TaskStatus, container string, err error) {
 	st, err := c.daemon().Status(ctx, "")
 	if err != nil {
 		return task, "", err
@@ -41,7 +41,7 @@ func (c *cli) findContainer(ctx context.Context, name, wanted string) (task reco
 
 // resolveJoined replaces a joined service in STACK/SERVICE[.SLOT[.GENERATION]] with the service that it runs in. It
 // also returns the joined service, or "" if the target names none.
-func resolveJoined(stacks []reconcile.StackStatus, target string) (resolved, container string) {
+func resolveJoined(stacks []status.StackStatus, target string) (resolved, container string) {
 	resolved = target
 	for _, s := range stacks {
 		for _, svc := range s.Services {
@@ -61,8 +61,8 @@ func resolveJoined(stacks []reconcile.StackStatus, target string) (resolved, con
 
 var taskSuffix = regexp.MustCompile(`^(\.\d+){0,2}$`)
 
-func selectTask(st api.Status, name string) (reconcile.TaskStatus, error) {
-	var best reconcile.TaskStatus
+func selectTask(st api.Status, name string) (status.TaskStatus, error) {
+	var best status.TaskStatus
 	found := false
 	var known []string
 	for _, t := range allTasks(st) {
@@ -91,7 +91,7 @@ func selectTask(st api.Status, name string) (reconcile.TaskStatus, error) {
 		stack, stack)
 }
 
-func namesOf(t reconcile.TaskStatus) []string {
+func namesOf(t status.TaskStatus) []string {
 	if t.Pod == "" {
 		return []string{t.ID}
 	}
@@ -99,15 +99,15 @@ func namesOf(t reconcile.TaskStatus) []string {
 }
 
 // better says whether a task is the one that is meant, rather than another of its slot or service: one that runs, else the newest.
-func better(t, than reconcile.TaskStatus) bool {
+func better(t, than status.TaskStatus) bool {
 	if t.Report.Running() != than.Report.Running() {
 		return t.Report.Running()
 	}
 	return t.Slot == than.Slot && t.Gen > than.Gen
 }
 
-func allTasks(st api.Status) []reconcile.TaskStatus {
-	var out []reconcile.TaskStatus
+func allTasks(st api.Status) []status.TaskStatus {
+	var out []status.TaskStatus
 	for _, s := range st.Stacks {
 		for _, svc := range s.Services {
 			out = append(out, svc.Tasks...)

@@ -4,12 +4,12 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 func TestResolveJoined(t *testing.T) {
-	stacks := []reconcile.StackStatus{{Name: "arr", Services: []reconcile.ServiceStatus{
+	stacks := []status.StackStatus{{Name: "arr", Services: []status.ServiceStatus{
 		{Name: "vpn", Joined: []string{"web", "web.1"}}, {Name: "web.2"}, {Name: "webui"},
 	}}}
 	for target, want := range map[string][2]string{

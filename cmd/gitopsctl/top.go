@@ -14,8 +14,8 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cmd/internal/await"
 	"github.com/gitopsd/gitopsd/cmd/internal/output"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 )
 
 // topInterval is the time between the two samples that give a CPU rate.
@@ -51,20 +51,20 @@ Exit codes: 0 success, 2 error or a node did not respond.`,
 	return cmd
 }
 
-func (c *cli) selectRunningTasks(ctx context.Context, target string) (api.LogQuery, []reconcile.TaskStatus, error) {
-	status, err := c.daemon().Status(ctx, "")
+func (c *cli) selectRunningTasks(ctx context.Context, target string) (api.LogQuery, []status.TaskStatus, error) {
+	st, err := c.daemon().Status(ctx, "")
 	var q api.LogQuery
 	if err == nil && target != "" {
-		_, err = logTarget(status, target, &q)
+		_, err = logTarget(st, target, &q)
 	}
 	matches := func(want, have string) bool { return want == "" || want == have }
-	return q, slices.DeleteFunc(allTasks(status), func(t reconcile.TaskStatus) bool {
+	return q, slices.DeleteFunc(allTasks(st), func(t status.TaskStatus) bool {
 		isSelected := matches(q.Stack, t.Stack) && matches(q.Service, t.Service) && matches(q.Task, t.ID)
 		return !isSelected || !t.Report.Running()
 	}), err
 }
 
-func (c *cli) topProcesses(ctx context.Context, container string, tasks []reconcile.TaskStatus) error {
+func (c *cli) topProcesses(ctx context.Context, container string, tasks []status.TaskStatus) error {
 	t := &table{
 		columns: []string{"TASK", "CONTAINER", "PID", "PPID", "UID", "STATE", "MEMORY", "COMMAND"},
 		wide:    []string{"THREADS", "NODE"},
@@ -93,7 +93,7 @@ type topRow struct {
 	CPUPercent float64 `json:"cpuPercent"`
 }
 
-func (c *cli) topUsage(ctx context.Context, stack, container string, tasks []reconcile.TaskStatus) error {
+func (c *cli) topUsage(ctx context.Context, stack, container string, tasks []status.TaskStatus) error {
 	first, err := api.GetStats.Call(ctx, c.daemon(), api.StatsQuery{Stack: stack})
 	if err != nil {
 		return err

@@ -244,7 +244,7 @@ func (c *cli) skipTooLarge(all []api.VolumeBackup) (backups []api.VolumeBackup) 
 			isSkipped := slices.Contains(b.TooLarge, vol.Name)
 			if isSkipped {
 				c.note("WARNING: left out, because it has become too large for backups: %s; for its last snapshot, run "+
-					"`gitopsctl volume restore %s%s`", cleanLine(vol.Name), state.ShellWord(cleanLine(vol.Name)), flags)
+					"`gitopsctl volume restore %s%s`", cleanLine(vol.Name), manifest.ShellWord(cleanLine(vol.Name)), flags)
 			}
 			return isSkipped
 		})

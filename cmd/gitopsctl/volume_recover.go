@@ -134,7 +134,7 @@ func (c *cli) checkNoVolumesOn(ctx context.Context, nodes map[string]bool) error
 			})
 			if isUnsaved && vol.Kind == manifest.MountBind {
 				c.note("%s has no backup; put its files on the new node, then run `gitopsctl volume forget %s --force`",
-					cleanLine(vol.Name), state.ShellWord(cleanLine(vol.Key)))
+					cleanLine(vol.Name), manifest.ShellWord(cleanLine(vol.Key)))
 			}
 		}
 	}

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 )
 
 // This file finds out whether a stack works after a restore.
@@ -84,8 +84,8 @@ func (c *cli) requestSites(ctx context.Context, stack string) (problem error) {
 func runningSites(st api.Status, stack string) (sites []state.Site) {
 	for _, s := range st.Stacks {
 		for _, site := range s.Sites {
-			isStopped := slices.ContainsFunc(s.Services, func(svc reconcile.ServiceStatus) bool {
-				isOff := svc.Health == reconcile.Suspended || svc.Asleep || svc.Desired == 0
+			isStopped := slices.ContainsFunc(s.Services, func(svc status.ServiceStatus) bool {
+				isOff := svc.Health == status.Suspended || svc.Asleep || svc.Desired == 0
 				return svc.Name == site.Service && isOff
 			})
 			if s.Name == stack && !isStopped {

@@ -17,6 +17,9 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/operate"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
+	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -156,7 +159,7 @@ func (w *world) line(word, rest string, into *[]state.Item) error {
 		kind, text, _ := strings.Cut(rest, " ")
 		switch kind {
 		case "denied":
-			w.refuse = api.Deniedf(reconcile.ReasonPolicy, "%s", text)
+			w.refuse = api.Deniedf(rollout.ReasonPolicy, "%s", text)
 		case "noquorum":
 			w.refuse = api.NoQuorumf("%s", text)
 		case "unknown":
@@ -291,7 +294,7 @@ func (w *world) Operate(ctx context.Context, op api.Operation) (api.Result, erro
 		w.mu.Unlock()
 	case api.OpJobRun:
 		var err error
-		if item, res.Message, err = reconcile.RunJob(v, op.Stack, op.Service, op.ID, why, scriptNow); err != nil {
+		if item, res.Message, err = operate.RunJob(v, op.Stack, op.Service, op.ID, why, scriptNow); err != nil {
 			return res, api.Conflictf("%v", err)
 		}
 		w.mu.Lock()
@@ -304,7 +307,7 @@ func (w *world) Operate(ctx context.Context, op api.Operation) (api.Result, erro
 		w.mu.Unlock()
 	case api.OpRun:
 		var err error
-		if item, err = reconcile.BeginOneOff(v, op.Stack, op.Service, op.ID, reconcile.Now{Log: scriptNow}); err != nil {
+		if item, err = reconcile.BeginOneOff(v, op.Stack, op.Service, op.ID, plan.Now{Log: scriptNow}); err != nil {
 			return res, api.Conflictf("%v", err)
 		}
 	case api.OpSuspend:
@@ -480,7 +483,7 @@ func (w *world) PlanBundle(_ context.Context, b *manifest.Bundle) (api.Preview, 
 	p := w.preview
 	p.Source = b.Source
 	for _, s := range b.Stacks {
-		p.Steps = append(p.Steps, reconcile.Step{Action: reconcile.ActCreate, Stack: s.Name, Reason: state.Reason{ID: "revision",
+		p.Steps = append(p.Steps, plan.Step{Action: plan.ActCreate, Stack: s.Name, Reason: state.Reason{ID: "revision",
 			Message: fmt.Sprintf("%s in %s", plural(len(s.Services), "service"), s.Origin("").File)}})
 	}
 	p.Problems = b.Problems

@@ -13,10 +13,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/gitopsd/gitopsd/cluster"
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/data/datasafety"
+	"github.com/gitopsd/gitopsd/cluster/member/membership"
 	"github.com/gitopsd/gitopsd/cluster/transport/trust"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -98,7 +98,7 @@ func (d *daemon) watchIncarnation(ctx context.Context) error {
 
 func dialServer(port *trust.Port, id string, server state.Node) *api.Client {
 	return api.NewClientTo(server.Name, func(ctx context.Context) (net.Conn, error) {
-		return port.Dial(ctx, cluster.ProtoNode, server.Port, id)
+		return port.Dial(ctx, membership.ProtoNode, server.Port, id)
 	})
 }
 
@@ -133,7 +133,7 @@ func (d *daemon) queryOwnAddress(ctx context.Context, port *trust.Port) string {
 func respondsAt(ctx context.Context, port *trust.Port, node, address string) bool {
 	ctx, cancel := context.WithTimeout(ctx, cloneTimeout)
 	defer cancel()
-	c, err := port.Dial(ctx, cluster.ProtoNode, address, node)
+	c, err := port.Dial(ctx, membership.ProtoNode, address, node)
 	if err == nil {
 		_ = c.Close() // only the handshake matters
 	}

@@ -6,7 +6,6 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/fixtures/repo"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -26,7 +25,7 @@ func TestDockerSocketFollowsPolicy(t *testing.T) {
 		t.Helper()
 		until(t, node, "the mount is a "+string(kind), func(v *state.View) bool {
 			e, _ := v.Stacks.Get("proxy")
-			stack, ok := reconcile.Rendered(v, e.Value.Wanted.Release)
+			stack, ok := v.Rendered(e.Value.Wanted.Release)
 			return ok && e.Value.Wanted.Decision == state.DecisionAccepted &&
 				stack.Services[0].Main().Mounts[0].Kind == kind
 		})

@@ -14,7 +14,6 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cmd/internal/await"
-	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -87,9 +86,9 @@ func differingSourceFlags(source api.SourceStatus, settings map[string]string) s
 		switch {
 		case value == "", value == current[flag], flag == "source-name", flag == "yes":
 		case flag == "source":
-			words = append(words, "--url", state.ShellWord(manifest.MaskText(value)))
+			words = append(words, "--url", manifest.ShellWord(manifest.MaskText(value)))
 		default:
-			words = append(words, "--"+flag, state.ShellWord(value))
+			words = append(words, "--"+flag, manifest.ShellWord(value))
 		}
 	}
 	return strings.Join(words, " ")

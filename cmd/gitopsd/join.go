@@ -15,7 +15,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/gitopsd/gitopsd/cluster"
+	"github.com/gitopsd/gitopsd/cluster/member/membership"
 	"github.com/gitopsd/gitopsd/cluster/network"
 	"github.com/gitopsd/gitopsd/cluster/transport/trust"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -101,9 +101,9 @@ func splitAddress(s string, port int) (string, int, error) {
 }
 
 // member is the node's part in a cluster of several, and its id: what is on its disk, or what a token gets it.
-func (o *options) member(ctx context.Context, at addresses, self state.Node, nets *network.Manager, version string, log *slog.Logger) (*cluster.Member, string, error) {
-	m := &cluster.Member{
-		IdentityFile: filepath.Join(o.dataDir, "identity.pem"), Bind: at.bind, GossipBind: at.gossipBind, Link: cluster.NewLink(at.port),
+func (o *options) member(ctx context.Context, at addresses, self state.Node, nets *network.Manager, version string, log *slog.Logger) (*membership.Member, string, error) {
+	m := &membership.Member{
+		IdentityFile: filepath.Join(o.dataDir, "identity.pem"), Bind: at.bind, GossipBind: at.gossipBind, Link: membership.NewLink(at.port),
 		PickBlock: func(pool, taken []netip.Prefix) (netip.Prefix, error) { return network.PickBlock(pool, taken, o.bits) },
 	}
 	var err error
@@ -189,7 +189,7 @@ func (o *options) joinCluster(ctx context.Context, at addresses, self state.Node
 	if self.Overlay, err = nets.PublicKey(); err != nil {
 		return nil, err
 	}
-	facts, err := json.Marshal(cluster.Facts{Node: self, Taken: append(taken, o.otherBlocks()...), Overlay: o.overlayName()})
+	facts, err := json.Marshal(membership.Facts{Node: self, Taken: append(taken, o.otherBlocks()...), Overlay: o.overlayName()})
 	if err != nil {
 		return nil, err
 	}

@@ -15,8 +15,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/gitopsd/gitopsd/cluster"
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
 	"github.com/gitopsd/gitopsd/cluster/network"
 	"github.com/gitopsd/gitopsd/cluster/store"
 	"github.com/gitopsd/gitopsd/cmd/internal/sources"
@@ -154,7 +154,7 @@ func (o *options) namespace() string {
 }
 
 // initial is the source of the flags, if there is one.
-func (o *options) initial() ([]cluster.Source, error) {
+func (o *options) initial() ([]admission.Source, error) {
 	s := o.source
 	if s.URL == "" {
 		return nil, nil
@@ -180,7 +180,7 @@ func (o *options) initial() ([]cluster.Source, error) {
 	u, err := url.Parse(s.URL)
 	isPlain := err == nil && u.Scheme == "http"
 	s.PlainHTTP = isPlain && slices.Contains(o.plainHTTP, u.Host)
-	src := cluster.SourceOf(s)
+	src := admission.SourceOf(s)
 	if err := errors.Join(s.Check(), sources.Validate(src)); err != nil {
 		src.PlainHTTP = true
 		if isPlain && s.Check() == nil && sources.Validate(src) == nil { // here the flag has a value
@@ -189,7 +189,7 @@ func (o *options) initial() ([]cluster.Source, error) {
 		}
 		return nil, err
 	}
-	return []cluster.Source{src}, nil
+	return []admission.Source{src}, nil
 }
 
 var notName = regexp.MustCompile(`[^a-z0-9-]+`)

@@ -16,7 +16,9 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster"
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
 	"github.com/gitopsd/gitopsd/cluster/network"
+	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/cluster/store"
 	"github.com/gitopsd/gitopsd/cluster/store/blob"
 	"github.com/gitopsd/gitopsd/cluster/store/seal"
@@ -25,14 +27,15 @@ import (
 	"github.com/gitopsd/gitopsd/fixtures/repo"
 	"github.com/gitopsd/gitopsd/fixtures/wait"
 	"github.com/gitopsd/gitopsd/policy"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // still is a machine on which nothing runs.
 type still struct {
-	worker.Runtime
+	runtime.Runtime
 	worker.Network
 }
 
@@ -49,8 +52,8 @@ func (stillNetwork) Watch(ctx context.Context, _ func()) error   { <-ctx.Done();
 
 type stillRuntime struct{ still }
 
-func (stillRuntime) List(context.Context) ([]worker.Container, error) { return nil, nil }
-func (stillRuntime) Watch(ctx context.Context, _ func(worker.Event)) error {
+func (stillRuntime) List(context.Context) ([]runtime.Container, error) { return nil, nil }
+func (stillRuntime) Watch(ctx context.Context, _ func(runtime.Event)) error {
 	<-ctx.Done()
 	return ctx.Err()
 }
@@ -166,12 +169,12 @@ func TestPolicyFromGit(t *testing.T) {
 	rules.Apply(repo.Change{Message: "half a rule", Files: repo.Files{"machines/owner.rego": owner + "\ndeny contains"}, Sign: key})
 	until(t, node, "the broken policy is refused in words", func(*state.View) bool {
 		s := source("rules")
-		return s.Trouble != nil && s.Trouble.ID == reconcile.ReasonBadPolicy && strings.Contains(s.Trouble.Message, "owner.rego:1") && s.Accepted.Commit == second
+		return s.Trouble != nil && s.Trouble.ID == accept.ReasonBadPolicy && strings.Contains(s.Trouble.Message, "owner.rego:1") && s.Accepted.Commit == second
 	})
 	rules.Apply(repo.Change{Message: "nobody's", Delete: []string{"machines/owner.rego"}, Files: repo.Files{"machines/exemptions.yaml": exempt}})
 	until(t, node, "the unsigned policy is refused", func(*state.View) bool {
 		w := source("rules").Waiting
-		return len(w) == 1 && w[0].ID == reconcile.ReasonUnsigned && source("rules").PolicyHash == inForce
+		return len(w) == 1 && w[0].ID == accept.ReasonUnsigned && source("rules").PolicyHash == inForce
 	})
 
 	// The repository is gone, and the agent starts again: the policy that was accepted last judges on.
@@ -194,14 +197,14 @@ func TestSourceThatCantBeFollowed(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer src.Close()
-	if err := src.Follow([]cluster.Source{{Source: state.Source{Name: "bad", URL: "ext::sh"}}, {Source: state.Source{Name: "apps", URL: apps.Dir()}}}); err != nil {
+	if err := src.Follow([]admission.Source{{Source: state.Source{Name: "bad", URL: "ext::sh"}}, {Source: state.Source{Name: "apps", URL: apps.Dir()}}}); err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
 	defer cancel()
 	var mu sync.Mutex
-	told := map[string]cluster.Tip{}
-	_ = src.Run(ctx, func(_ context.Context, tip cluster.Tip) error {
+	told := map[string]admission.Tip{}
+	_ = src.Run(ctx, func(_ context.Context, tip admission.Tip) error {
 		mu.Lock()
 		defer mu.Unlock()
 		if told[tip.Source] = tip; len(told) == 2 {
@@ -251,7 +254,7 @@ func TestSourceThatIsRefused(t *testing.T) {
 	}
 	defer src.Close()
 	for url, want := range map[string]string{"::bad::": "Use https://", "/nowhere": "Use the directory", "https://127.0.0.1:1/a.git": ""} {
-		err := src.Check(cluster.Source{Source: state.Source{Name: "shop", URL: url}})
+		err := src.Check(admission.Source{Source: state.Source{Name: "shop", URL: url}})
 		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", url, err, want)
 		}
@@ -284,7 +287,7 @@ func until(t *testing.T, node *cluster.Node, what string, ok func(*state.View) b
 		for name, s := range v.Sources.All() {
 			fmt.Fprintf(&out, "\nsource %s: %+v %v", name, s.Value, s.Value.Trouble)
 		}
-		for _, st := range reconcile.Statuses(v) {
+		for _, st := range status.All(v) {
 			fmt.Fprintf(&out, "\nstack %s: %s %v", st.Name, st.Sync, st.Reasons)
 		}
 		return fmt.Errorf("still waiting for: %s%s", what, out.String())

@@ -14,7 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/gitopsd/gitopsd/cluster"
+	"github.com/gitopsd/gitopsd/cluster/member/membership"
 	"github.com/gitopsd/gitopsd/cluster/network"
 	"github.com/gitopsd/gitopsd/cluster/store/seal"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -44,7 +44,7 @@ func (o *options) self(key *seal.Key, version string) state.Node {
 }
 
 // record describes the cluster and this node: as the log has them, or new. A node that joined gets its block with the log.
-func (o *options) record(v *state.View, nets *network.Manager, id string, n state.Node, member *cluster.Member) (state.Cluster, state.Node, error) {
+func (o *options) record(v *state.View, nets *network.Manager, id string, n state.Node, member *membership.Member) (state.Cluster, state.Node, error) {
 	n.Addresses = localAddresses()
 	cl, known := v.Clusters.Get("cluster")
 	if !known {

@@ -15,7 +15,7 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
-	"github.com/gitopsd/gitopsd/cluster"
+	"github.com/gitopsd/gitopsd/cluster/member/recovery"
 	"github.com/gitopsd/gitopsd/cluster/store"
 	"github.com/gitopsd/gitopsd/cluster/store/blob"
 	"github.com/gitopsd/gitopsd/cluster/transport/trust"
@@ -101,7 +101,7 @@ func recoverCluster(_ context.Context, o *options, out io.Writer, confirm func(c
 		return err
 	}
 	defer blobs.Close()
-	s, err := cluster.NewSurvey(survivor, id, blobs)
+	s, err := recovery.NewSurvey(survivor, id, blobs)
 	if err != nil {
 		return fmt.Errorf("recover: %w", err)
 	}
@@ -111,7 +111,7 @@ func recoverCluster(_ context.Context, o *options, out io.Writer, confirm func(c
 	}
 	now := time.Now()
 	aside := store.AsideName(dir, now)
-	if err := cluster.Recover(survivor, id, aside, now); err != nil {
+	if err := recovery.Recover(survivor, id, aside, now); err != nil {
 		return err
 	}
 	fmt.Fprintf(out, `
@@ -124,7 +124,7 @@ func recoverCluster(_ context.Context, o *options, out io.Writer, confirm func(c
 	return nil
 }
 
-func tellSurvey(out io.Writer, s cluster.Survey) {
+func tellSurvey(out io.Writer, s recovery.Survey) {
 	none := func(list []string) string {
 		if len(list) == 0 {
 			return "none"
@@ -148,7 +148,7 @@ func tellSurvey(out io.Writer, s cluster.Survey) {
 }
 
 // tellMissing names the files of repositories that are not there, and where they can come from.
-func tellMissing(out io.Writer, missing []cluster.MissingFile) {
+func tellMissing(out io.Writer, missing []recovery.MissingFile) {
 	if len(missing) == 0 {
 		fmt.Fprintln(out, "  All repository files are present.")
 		return

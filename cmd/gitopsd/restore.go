@@ -14,7 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/gitopsd/gitopsd/cluster"
+	"github.com/gitopsd/gitopsd/cluster/member/recovery"
 	"github.com/gitopsd/gitopsd/cluster/store"
 	"github.com/gitopsd/gitopsd/cluster/store/blob"
 	"github.com/gitopsd/gitopsd/cluster/store/seal"
@@ -107,7 +107,7 @@ func restore(o *options, open func() (*os.File, error), keyFile string, same boo
 			_ = os.Remove(filepath.Join(o.dataDir, "lock"))
 		}
 	}()
-	to := cluster.Restoring{Person: person, Now: time.Now()}
+	to := recovery.Restoring{Person: person, Now: time.Now()}
 	if to.Key, err = seal.LoadKey(filepath.Join(made, "node.key")); err != nil {
 		return err
 	}
@@ -124,7 +124,7 @@ func restore(o *options, open func() (*os.File, error), keyFile string, same boo
 	if to.Blobs, err = blob.Open(blob.Options{Dir: filepath.Join(made, "blobs"), MaxSize: maxRestoredFile}); err != nil {
 		return err
 	}
-	said, err := cluster.Restore(f, to)
+	said, err := recovery.Restore(f, to)
 	if err = errors.Join(err, to.Blobs.Close()); err != nil {
 		return err
 	}
@@ -155,7 +155,7 @@ func empty(dir string) error {
 	return nil
 }
 
-func (o *options) tellRestored(out io.Writer, s cluster.Restored, same bool) {
+func (o *options) tellRestored(out io.Writer, s recovery.Restored, same bool) {
 	fmt.Fprintf(out, "Restored the backup taken by %s of cluster %s at %s: %d stacks, %d sources, %d secrets.\n",
 		s.Backup.Node, s.Backup.Cluster, s.Backup.Made.UTC().Format(time.RFC3339), s.Stacks, s.Sources, s.Secrets)
 	nodes := strings.Join(s.Nodes, ", ")

@@ -17,7 +17,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/gitopsd/gitopsd/cluster"
+	"github.com/gitopsd/gitopsd/cluster/member/membership"
 	"github.com/gitopsd/gitopsd/cluster/network"
 	"github.com/gitopsd/gitopsd/cluster/transport/trust"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -194,7 +194,7 @@ func TestInstancesHaveTheirOwnBlocks(t *testing.T) {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { unlock(); os.Remove(o.instanceLock()) })
-		_, n, err := o.record(new(state.View), nets, "n-1", state.Node{}, new(cluster.Member))
+		_, n, err := o.record(new(state.View), nets, "n-1", state.Node{}, new(membership.Member))
 		if err == nil {
 			err = o.tellBlock(n.Block)
 		}

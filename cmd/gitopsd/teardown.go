@@ -17,6 +17,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/network"
 	"github.com/gitopsd/gitopsd/cluster/runtime/containerd"
 	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
 )
 
 // containerdTimeout bounds connecting to containerd, and removing everything from it.
@@ -133,7 +134,7 @@ func (o *options) removeInstance(ctx context.Context, log *slog.Logger) error {
 	ctx, cancel := context.WithTimeout(ctx, containerdTimeout)
 	defer cancel()
 	o.removeBuildLeftovers()
-	worker.UnmountShm(o.runDir, "*")
+	taskrun.UnmountShm(o.runDir, "*")
 	errs := []error{releaseErr}
 	sup := o.ownContainerd(log)
 	address := cmp.Or(home, o.containerdAddress())

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
@@ -25,7 +26,7 @@ func isBetweenDeployments(v *state.View, key string, svc *state.Service) bool {
 		return true
 	}
 	isUnchanged := stack.Stable == nil || change.StableSpec(v, stack, service) == svc.Target
-	return isUnchanged && svc.Step == state.StepDone && !stack.Outcome.Reason.Is(state.ClassNoAnswer)
+	return isUnchanged && svc.Step == state.StepDone && !stack.Outcome.Reason.Is(catalog.ClassNoAnswer)
 }
 
 // withoutClosed returns a baseline without the published ports that are closed now. It does not modify b.

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
@@ -116,7 +117,7 @@ func (s *Service) checkUpdate(out *PortResult, c *clock) {
 	// Only the node knows the check of the image, so it says when a health check has used up its time.
 	hasNoProblem := r.Reason.ID == "" || r.Reason.ID == converge.ReasonStarting
 	isBeingChecked := r.Running() && r.Health == state.HealthStarting && hasNoProblem
-	isPausedByPort := s.Planned.Step == state.StepPaused && r.Reason.Is(state.ClassNoAnswer)
+	isPausedByPort := s.Planned.Step == state.StepPaused && r.Reason.Is(catalog.ClassNoAnswer)
 	isCertain := isPausedByPort || r.Reason.Cause.Code == state.CauseNeverPassed
 	if isCertain || !isBeingChecked && c.hasPassed(out.DownSince.Add(startTime(s.Target))) {
 		why := cmp.Or(r.Reason, r.Ended, state.Reason{Message: "it has not started"})

@@ -99,7 +99,7 @@
 //     out the other fields that have a `since` tag. The constants in reconcile/state/format.go gate the rest.
 //   - Log format 12: a refresh overwrites the digests of the running specs (format12.go in reconcile/images).
 //   - Log format 8: [deferJobRules] leaves out what makes a Kubernetes Job wait for all its containers and run once.
-//   - Log format 4: data.ExclusionOf and reconcile.DataGates work without reported image volumes.
+//   - Log format 4: data.ExclusionOf and volumes.DataGates work without reported image volumes.
 //   - Up to 0.3.0, messages had no cause codes, and nodes compared their text. Package sentence has those texts and
 //     parses them.
 //   - Up to 0.4.0, reasons did not declare their next step, which package sentence finds in their text. Daemons sent no

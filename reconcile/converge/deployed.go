@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -169,10 +170,10 @@ func (p *gatePass) isStarting(c condition, node string) bool {
 		n, _ := p.v.Nodes.Get(e.Value.Node)
 		isLost := n.Value.Gone != nil && e.Value.Node != node
 		hasFailed := r.Phase == state.PhaseFailed || slices.Contains(svc.Failed, id)
-		isRefused := r.Reason.Is(state.ClassRefusal) || r.Reason.ID == state.ReasonDataMissing || r.Reason.ID == state.ReasonStopped
+		isRefused := r.Reason.Is(catalog.ClassRefusal) || r.Reason.ID == state.ReasonDataMissing || r.Reason.ID == state.ReasonStopped
 		if !isLost && !hasFailed && !isRefused {
 			return true
 		}
 	}
-	return !hasTask && !svc.Reason.Is(state.ClassUnplaced|state.ClassNode)
+	return !hasTask && !svc.Reason.Is(catalog.ClassUnplaced|catalog.ClassNode)
 }

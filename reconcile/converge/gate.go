@@ -3,6 +3,7 @@ package converge
 import (
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/compat/sentence"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
@@ -22,7 +23,7 @@ const (
 type reportFunc = func(state.Task) state.Report
 
 // Gated reports whether a reason was produced by [Gate].
-func Gated(why state.Reason) bool { return why.Is(state.ClassGate) }
+func Gated(why state.Reason) bool { return why.Is(catalog.ClassGate) }
 
 // OfStack reports whether a reason produced by [Gate] is about another stack.
 func OfStack(why state.Reason) bool {

@@ -100,7 +100,7 @@ func ExplainSplit(v *state.View, key string, nodes []string) state.Reason {
 		problem = "has lost its chosen copy, and only outdated ones remain on " + state.ListSome(names)
 	}
 	return plan.Reasonf(ReasonVolumeSplit, "volume %s %s", name, problem).
-		Advise("look at them (`gitopsctl volume ls -o wide`), then run `gitopsctl volume choose %s NODE`", state.ShellWord(name))
+		Advise("look at them (`gitopsctl volume ls -o wide`), then run `gitopsctl volume choose %s NODE`", manifest.ShellWord(name))
 }
 
 // PinName is the name of the record that says which copy of the data a slot uses.

@@ -208,10 +208,10 @@ func explainApart(v *state.View, service string, stays, moves *state.Volume) sta
 	if RoleOf(v, *moves) != "" { // the name is ambiguous
 		ref = key
 	}
-	fix := "run `gitopsctl volume move " + state.ShellWord(ref) + " " + v.NodeName(stays.Node) + "`"
+	fix := "run `gitopsctl volume move " + manifest.ShellWord(ref) + " " + v.NodeName(stays.Node) + "`"
 	if moves.Kind == manifest.MountBind {
 		fix = "copy " + moves.Name + " to " + v.NodeName(stays.Node) + ", then run `gitopsctl volume forget " +
-			state.ShellWord(key) + " --force`"
+			manifest.ShellWord(key) + " --force`"
 	}
 	return plan.Reasonf(ReasonVolumesApart, "%s needs %s on %s and %s on %s, but a task runs on one node",
 		service, stays.Name, v.NodeName(stays.Node), moves.Name, v.NodeName(moves.Node)).Advise("%s", fix)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -24,7 +25,7 @@ func DescribeRollback(id, stack string, o state.Outcome) state.Reason {
 // blame for the failure.
 func NextStep(stack string, o state.Outcome) string {
 	retry := "run `gitopsctl retry " + stack + "`"
-	traits := state.TraitsOf(o.Reason.ID)
+	traits := catalog.Lookup(o.Reason.ID)
 	switch {
 	case o.Reason.ID == plan.ReasonTied: // its reason names the other stack
 		return ""
@@ -36,11 +37,11 @@ func NextStep(stack string, o state.Outcome) string {
 		return AdviseLogs(stack, o.Reason) + ", and push a fix; if the commit is right, " + retry + AdviseAccepting(stack, o.Reason)
 	case o.Reason.ID == state.ReasonImageDenied:
 		return "a new registry login retries it; otherwise push a fix, or " + retry
-	case traits.Fault == state.FaultChange && traits.EndedBy == state.ByOperator && traits.Next(stack) != "":
+	case traits.Fault == catalog.FaultChange && traits.EndedBy == catalog.ByOperator && traits.Next(stack) != "":
 		return traits.Next(stack) + " and " + retry + ", or push a fix"
-	case traits.Fault == state.FaultUnknown:
+	case traits.Fault == catalog.FaultUnknown:
 		return "push a fix, or " + retry + " if the commit is right"
-	case traits.Fault == state.FaultOutside, traits.Fault == state.FaultCluster, o.Reason.Is(state.ClassRefusal):
+	case traits.Fault == catalog.FaultOutside, traits.Fault == catalog.FaultCluster, o.Reason.Is(catalog.ClassRefusal):
 		return "push a fix, or remove the cause and " + retry
 	}
 	return "push a fix to try again"
@@ -67,7 +68,7 @@ func correctionOf(stack string, t state.Trigger) string {
 
 // AdviseLogs names the logs that explain the failure of a site: those of its stack, or of the proxy that has refused it.
 func AdviseLogs(stack string, why state.Reason) string {
-	return state.TraitsOf(plan.ReasonRouteErrors).Next(cmp.Or(lookup.StackName(why.Cause.Task), stack))
+	return catalog.Lookup(plan.ReasonRouteErrors).Next(cmp.Or(lookup.StackName(why.Cause.Task), stack))
 }
 
 // AdviseOnErrors returns the next step for a deployment that keeps running although a route fails.

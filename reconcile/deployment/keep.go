@@ -3,6 +3,7 @@ package deployment
 import (
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
@@ -21,7 +22,7 @@ const (
 // never run, such as one whose image is missing. action is the one that keeps a task that fails.
 func AdviseKeeping(v *state.View, stack *manifest.Stack, why state.Reason, action manifest.FailureAction) string {
 	accept := strings.TrimPrefix(AdviseAccepting(stack.Name, why), "; ")
-	hasExited := why.Is(state.ClassCrash) || why.ID == converge.ReasonAttempts || why.ID == plan.ReasonStopped
+	hasExited := why.Is(catalog.ClassCrash) || why.ID == converge.ReasonAttempts || why.ID == plan.ReasonStopped
 	isOverdue := why.ID == rollout.ReasonDeadline && why.Cause.Task != ""
 	report := lookup.Report(v, why.Cause.Task)
 	hasOtherPort := report.Ready() && report.Sockets != nil && len(report.Sockets.Open) > 0
@@ -40,7 +41,7 @@ func AdviseKeeping(v *state.View, stack *manifest.Stack, why state.Reason, actio
 		return adviseMoreTime
 	case why.ID == rollout.ReasonDeadline, why.ID == rollout.ReasonAnalysis:
 		return "to keep this version, set `deploy.update_config.failure_action: pause`"
-	case hasExited, why.ID == plan.ReasonRouteErrors, why.Is(state.ClassSymptom), why.ID == converge.ReasonStarting:
+	case hasExited, why.ID == plan.ReasonRouteErrors, why.Is(catalog.ClassSymptom), why.ID == converge.ReasonStarting:
 		return "to keep this version, set `deploy.update_config.failure_action: " + string(action) + "`"
 	}
 	return ""

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
@@ -91,7 +92,7 @@ func isStableStalled(s *state.Stack) bool {
 	return s.Outcome.Kind == state.Stalled && s.Applied != nil && s.Stable != nil && *s.Applied == *s.Stable
 }
 
-func isUnanswered(why state.Reason) bool { return why.Is(state.ClassNoAnswer) }
+func isUnanswered(why state.Reason) bool { return why.Is(catalog.ClassNoAnswer) }
 
 // IsUpToDate reports whether there is nothing to apply: the wanted release is applied or was not
 // accepted.

@@ -82,3 +82,8 @@ func OwnDigest(v *state.View, stack string, spec *manifest.Service, hash string,
 	}
 	return cmp.Or(current, pinned)
 }
+
+// NextDigest returns the digest that a container of a new spec would get, or "" if its tag would be resolved.
+func NextDigest(v *state.View, stack string, spec *manifest.Service, c *manifest.Container) string {
+	return OwnDigest(v, stack, spec, manifest.Hash(spec), c)
+}

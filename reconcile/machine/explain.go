@@ -102,7 +102,7 @@ func (c *chooser) explainUnmoved(from string, left []state.Volume) state.Reason 
 	canCopy := true
 	for _, vol := range left {
 		names = append(names, vol.Name)
-		forget = append(forget, "`gitopsctl volume forget "+state.ShellWord(data.CopyKey(vol))+" --force`")
+		forget = append(forget, "`gitopsctl volume forget "+manifest.ShellWord(data.CopyKey(vol))+" --force`")
 		canCopy = canCopy && (volumes.IsPortable(c.Declarations, vol) || c.Declarations.HostPathOf(vol.Kind, vol.Name) != "")
 	}
 	origin := c.View.NodeName(from)
@@ -118,9 +118,9 @@ func (c *chooser) explainUnmoved(from string, left []state.Volume) state.Reason 
 		return why.Advise("revert the change").Advise("%s", useTarget)
 	case c.hasFilesOnTarget(left):
 		why = why.Restate("%s, and %s has other files there", why.Message, target)
-		return why.Advise("move those away, and run `gitopsctl volume move %s %s`", state.ShellWord(c.refer(left[0])), target).Advise("%s", useTarget)
+		return why.Advise("move those away, and run `gitopsctl volume move %s %s`", manifest.ShellWord(c.refer(left[0])), target).Advise("%s", useTarget)
 	}
-	return why.Advise("run `gitopsctl volume move %s %s`", state.ShellWord(c.refer(left[0])), target)
+	return why.Advise("run `gitopsctl volume move %s %s`", manifest.ShellWord(c.refer(left[0])), target)
 }
 
 // hasFilesOnTarget reports whether a move would refuse to replace what its destination has at one of the host paths.
@@ -148,7 +148,7 @@ func (c *chooser) refer(vol state.Volume) string {
 func (c *chooser) explainSuperseded(vol state.Volume) state.Reason {
 	return plan.Reasonf(ReasonSuperseded, "%s on %s is outdated, because its data has moved to another node",
 		vol.Name, c.View.NodeName(vol.Node)).
-		Advise("run the service on that node instead, or run `gitopsctl volume forget %s` to use the outdated files", state.ShellWord(data.CopyKey(vol)))
+		Advise("run the service on that node instead, or run `gitopsctl volume forget %s` to use the outdated files", manifest.ShellWord(data.CopyKey(vol)))
 }
 
 // ExplainPin says why the service waits for its node, which where describes.

@@ -11,6 +11,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/volumes"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // ConfirmGone returns the change that releases a held node's tasks for rescheduling, and a message
@@ -81,7 +82,7 @@ func RemoveNode(v *state.View, id string, force bool, now plan.Now) (item state.
 			move = "bring the node back, because only then can you move it"
 		}
 		return nil, "", fmt.Errorf("%s holds local data (%s): %s with `gitopsctl volume move %s NODE`%s; "+
-			"--force removes the node anyway", name, state.ListSome(data), move, state.ShellWord(data[0]), restore)
+			"--force removes the node anyway", name, state.ListSome(data), move, manifest.ShellWord(data[0]), restore)
 	}
 	if runs > 0 && !force && e.Value.Gone == nil {
 		return nil, "", fmt.Errorf("%s has %s: run `gitopsctl node drain %s` first, or use --force, "+
@@ -102,7 +103,7 @@ func RemoveNode(v *state.View, id string, force bool, now plan.Now) (item state.
 	}
 	if len(data) > 0 {
 		message += fmt.Sprintf("; it still holds %s: tasks that need the data wait until it fails over to a standby "+
-			"copy, or you give it up with `gitopsctl volume forget %s`%s", state.Count(len(data), "volume"), state.ShellWord(firstKey), restore)
+			"copy, or you give it up with `gitopsctl volume forget %s`%s", state.Count(len(data), "volume"), manifest.ShellWord(firstKey), restore)
 	}
 	return state.Item{state.Delete[state.Node](id, e.Version), state.Put(id, was.Version, out)}, message, nil
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/ties"
@@ -214,7 +215,7 @@ func findRunningTask(v *state.View, key string) string {
 // hasStalled reports whether a rollout is paused for a cause that new tasks could end. Other pauses end with their
 // cause, and the task of a migration must not be interrupted.
 func hasStalled(svc *state.Service) bool {
-	isWaiting := svc.Reason.Is(state.ClassResumes|state.ClassStep|state.ClassUnplaced) ||
+	isWaiting := svc.Reason.Is(catalog.ClassResumes|catalog.ClassStep|catalog.ClassUnplaced) ||
 		svc.Reason.ID == rollout.ReasonMigrating
 	return svc.Step == state.StepPaused && !isWaiting
 }
@@ -227,11 +228,11 @@ func isFailing(v *state.View, stack *state.Stack, name string, svc *state.Servic
 		return false
 	case svc.Step != state.StepDone:
 		return hasStalled(svc)
-	case svc.Down.Is(state.ClassNoAnswer), slices.ContainsFunc(sites.Of(v, stack.Name), isDown):
+	case svc.Down.Is(catalog.ClassNoAnswer), slices.ContainsFunc(sites.Of(v, stack.Name), isDown):
 		return true
 	}
 	return slices.ContainsFunc(deployment.TasksOf(v, state.ServiceKey(stack.Name, name)), func(t rollout.Task) bool {
 		hasFailed := t.Report.Failures > 0 || t.Report.Retry || t.Report.Health == state.HealthUnhealthy
-		return t.Desired == state.DesiredRun && (hasFailed && !t.Report.Ready() || t.Report.Reason.Is(state.ClassCrash))
+		return t.Desired == state.DesiredRun && (hasFailed && !t.Report.Ready() || t.Report.Reason.Is(catalog.ClassCrash))
 	})
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -210,7 +211,7 @@ func (s Step) Changes() bool {
 // NeedsApproval reports whether the step waits for `gitopsctl approve`, and not for a resume, a sync window or
 // another stack.
 func (s Step) NeedsApproval() bool {
-	return s.Action == ActWait && state.TraitsOf(s.Reason.ID).EndedBy == state.ByApproval
+	return s.Action == ActWait && catalog.Lookup(s.Reason.ID).EndedBy == catalog.ByApproval
 }
 
 // DeleteTask deletes a task and its report.

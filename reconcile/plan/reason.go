@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -61,10 +62,10 @@ func PassOn(id, prefix string, from state.Reason) state.Reason {
 }
 
 // IsUnschedulable reports whether a reason explains why a task cannot be created.
-func IsUnschedulable(why state.Reason) bool { return why.Is(state.ClassUnplaced) }
+func IsUnschedulable(why state.Reason) bool { return why.Is(catalog.ClassUnplaced) }
 
 // AwaitsData reports whether a reason asks an operator to move, choose or provide a volume.
-func AwaitsData(why state.Reason) bool { return why.Is(state.ClassData) }
+func AwaitsData(why state.Reason) bool { return why.Is(catalog.ClassData) }
 
 // ShortCommit abbreviates the commit of a revision.
 func ShortCommit(r manifest.Revision) string { return r.Commit[:min(8, len(r.Commit))] }

@@ -3,6 +3,7 @@ package rollout
 import (
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/internal/transition"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -11,7 +12,7 @@ import (
 // This file resumes a rollout that paused because a node refused to create a task.
 
 // IsRefusal reports whether a pause with this reason ends once the refused tasks run.
-func IsRefusal(why state.Reason) bool { return why.Is(state.ClassRefusal) }
+func IsRefusal(why state.Reason) bool { return why.Is(catalog.ClassRefusal) }
 
 // resumeAfterRefusal returns the service, resumed if each task that was refused has become ready in its first attempt.
 // Those tasks are then monitored from now on.

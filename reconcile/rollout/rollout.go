@@ -17,6 +17,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/internal/transition"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
@@ -173,7 +174,7 @@ const (
 )
 
 // Awaits reports whether a reason means waiting for a lost node or for a lease to expire.
-func Awaits(why state.Reason) bool { return why.Is(state.ClassNode) }
+func Awaits(why state.Reason) bool { return why.Is(catalog.ClassNode) }
 
 // Next returns the next moves of a rollout.
 func Next(in Input) Output {
@@ -226,7 +227,7 @@ func Next(in Input) Output {
 }
 
 // isExternalCause reports whether a reason can only be resolved outside this rollout.
-func isExternalCause(why state.Reason) bool { return why.Is(state.ClassResumes) }
+func isExternalCause(why state.Reason) bool { return why.Is(catalog.ClassResumes) }
 
 // Spare returns how many more slots the disruption budget lets stop serving, or a large number
 // without a budget. Tasks of the specs in aside do not count as serving.

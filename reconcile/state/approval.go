@@ -1,8 +1,10 @@
 package state
 
+import "github.com/gitopsd/gitopsd/reconcile/catalog"
+
 // IsHeld reports whether a guard has blocked the stack's change or removal until a user approves it.
 func (w Wanted) IsHeld() bool {
-	return w.Decision == DecisionBlocked && len(w.Reasons) > 0 && w.Reasons[0].Is(ClassHold)
+	return w.Decision == DecisionBlocked && len(w.Reasons) > 0 && w.Reasons[0].Is(catalog.ClassHold)
 }
 
 // ApproveHold approves the reasons for which the stack is held. It does not open the stack's own gate, which

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -263,3 +264,6 @@ func ListSome(names []string) string {
 	}
 	return strings.Join(names, ", ")
 }
+
+// Is reports whether the reason belongs to one of the classes.
+func (r Reason) Is(classes catalog.Class) bool { return r.ID != "" && catalog.Lookup(r.ID).Is(classes) }

@@ -35,7 +35,7 @@ func (o OmittedSettings) Flags(ref string) string {
 		}
 	}
 	for i, word := range flags {
-		flags[i] = ShellWord(word)
+		flags[i] = manifest.ShellWord(word)
 	}
 	return strings.Join(flags, " ")
 }
@@ -51,6 +51,3 @@ func (o OmittedSettings) Restore(s Source) Source {
 	s.WaitFor = cmp.Or(o.WaitFor, s.WaitFor)
 	return s
 }
-
-// ShellWord quotes an argument of an advised command, if a shell would split or expand it.
-func ShellWord(text string) string { return manifest.ShellWord(text) }

@@ -116,7 +116,7 @@ func (c *Checker) checkKeptVolumes(r *report) {
 			path = "volumes." + r.stack.Volumes[at].Key
 		}
 		advice := "use another name for the stack or volume, or have an administrator delete the data with " +
-			"`gitopsctl volume rm " + state.ShellWord(key) + "`"
+			"`gitopsctl volume rm " + manifest.ShellWord(key) + "`"
 		if isNamed {
 			advice = "have it listed under sources." + c.tenant + ".volumes in the policy source to take over its data; " +
 				"otherwise " + advice

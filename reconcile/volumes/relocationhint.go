@@ -38,7 +38,7 @@ func RelocationHint(v *state.View, stack string, spec *manifest.Service, node st
 		case !IsPortable(&rel.Stack, vol):
 			return ""
 		case hint == "":
-			hint = "run `gitopsctl volume move " + state.ShellWord(vol.Name) + " NODE`"
+			hint = "run `gitopsctl volume move " + manifest.ShellWord(vol.Name) + " NODE`"
 			if failover := FailoverCommand(v, stack, spec, vol); failover != "" {
 				hint += ", or " + failover + ", which gives up the writes since the last standby copy"
 			}

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -30,14 +29,14 @@ func (f flag) String() string {
 	if f.value == "" {
 		return "--" + f.name
 	}
-	return "--" + f.name + " " + state.ShellWord(f.value)
+	return "--" + f.name + " " + manifest.ShellWord(f.value)
 }
 
 // String returns the command for a shell.
 func (c Command) String() string {
 	words := []string{"gitopsctl"}
 	for _, word := range c.words {
-		words = append(words, state.ShellWord(word))
+		words = append(words, manifest.ShellWord(word))
 	}
 	for _, f := range c.flags {
 		words = append(words, f.String())

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // checkFields fails for a setting that the command would lose, and for a credential that it would print.
@@ -66,7 +66,7 @@ func TestWarnOfDropped(t *testing.T) {
 
 func TestShellReadsQuotedWords(t *testing.T) {
 	for _, word := range []string{"*", "Pat O'Neil <pat@example.org>", "~/$HOME", `a\b "c"`, "#1"} {
-		got, err := exec.CommandContext(t.Context(), "sh", "-c", "printf %s "+state.ShellWord(word)).Output()
+		got, err := exec.CommandContext(t.Context(), "sh", "-c", "printf %s "+manifest.ShellWord(word)).Output()
 		if err != nil || string(got) != word {
 			t.Errorf("%q is read as %q: %v", word, got, err)
 		}

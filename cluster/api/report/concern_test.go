@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -53,7 +53,7 @@ func TestSeveritiesDifferWithoutColor(t *testing.T) {
 }
 
 func TestFieldsHaveTheNamesOfTheirFile(t *testing.T) {
-	step := reconcile.Step{Stack: "shop", Service: "web"}
+	step := plan.Step{Stack: "shop", Service: "web"}
 	for _, c := range []struct{ path, value, want string }{
 		{"containers[web].health.test[3]", `"x"`, `healthcheck.test[3] "x"`},
 		{"containers[web].health.startPeriod", `"1s"`, `healthcheck.start_period "1s"`},

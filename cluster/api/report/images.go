@@ -8,7 +8,8 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -31,12 +32,12 @@ func describeSource(source, link string, quote func(string) string) string {
 	}
 }
 
-func imageText(image reconcile.ImageChange) string {
+func imageText(image plan.ImageChange) string {
 	return CleanLine(strings.ReplaceAll(image.Text, "`", "")) + describeSource(image.Source, " (%s)", CleanLine)
 }
 
 // markdownImages writes a paragraph for each step with new images.
-func markdownImages(w io.Writer, steps []reconcile.Step) {
+func markdownImages(w io.Writer, steps []plan.Step) {
 	for _, s := range steps {
 		var lines []string
 		for _, image := range s.Images {
@@ -58,12 +59,12 @@ func isUnchecked(w state.Reason) bool { return w.ID == api.ReasonImageUnchecked 
 // IsImageUpdate reports whether a plan changes nothing but images, and has nothing to add to them and its risks.
 func IsImageUpdate(p api.Preview) bool {
 	isOtherField := func(f manifest.Change) bool { return !strings.HasSuffix(f.Path, "].image") }
-	isUnusual := func(s reconcile.Step) bool {
-		isUpdate := s.Action == reconcile.ActReplace || s.Action == reconcile.ActUpdate || s.Action == reconcile.ActWait
+	isUnusual := func(s plan.Step) bool {
+		isUpdate := s.Action == plan.ActReplace || s.Action == plan.ActUpdate || s.Action == plan.ActWait
 		hasWarning := slices.ContainsFunc(otherWarnings(s), func(w state.Reason) bool { return !isUnchecked(w) })
-		return !isUpdate || s.Reason.Is(state.ClassHold) || slices.ContainsFunc(s.Fields, isOtherField) || hasWarning
+		return !isUpdate || s.Reason.Is(catalog.ClassHold) || slices.ContainsFunc(s.Fields, isOtherField) || hasWarning
 	}
-	hasImages := slices.ContainsFunc(p.Steps, func(s reconcile.Step) bool { return len(s.Images) > 0 })
+	hasImages := slices.ContainsFunc(p.Steps, func(s plan.Step) bool { return len(s.Images) > 0 })
 	isDowngrade := strings.Contains(strings.Join(p.Checkpoints, "\n"), api.NoteOlderImage)
 	return hasImages && !slices.ContainsFunc(p.Steps, isUnusual) && !isDowngrade && !p.Denied()
 }

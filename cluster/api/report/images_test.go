@@ -6,17 +6,18 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/forecast"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 func bumpPlan() api.Preview {
-	p := planOf(reconcile.Step{
-		Action: reconcile.ActReplace, Stack: "shop", Service: "web", LastDown: manifest.Duration(12 * time.Second),
+	p := planOf(plan.Step{
+		Action: plan.ActReplace, Stack: "shop", Service: "web", LastDown: manifest.Duration(12 * time.Second),
 		Fields:   []manifest.Change{{Path: "containers[web].image", Old: "a", New: "b"}},
-		Images:   []reconcile.ImageChange{{Text: "`app`, version `1` to `2`", Source: "github.com/acme/app"}},
-		Warnings: []state.Reason{{ID: reconcile.ReasonDowntime, Message: "shop/web is " + pauseNote, Cause: state.Cause{Summary: "it is needed"}}},
+		Images:   []plan.ImageChange{{Text: "`app`, version `1` to `2`", Source: "github.com/acme/app"}},
+		Warnings: []state.Reason{{ID: forecast.ReasonDowntime, Message: "shop/web is " + pauseNote, Cause: state.Cause{Summary: "it is needed"}}},
 	})
 	p.Checkpoints = []string{"If shop/web fails, the data of shop/db is not restored."}
 	return p
@@ -51,9 +52,9 @@ func TestUnusualImageUpdateFoldsNothing(t *testing.T) {
 		"warning":     func(p *api.Preview) { p.Steps[0].Warnings[0].ID = "files.replaced" },
 		"denial":      func(p *api.Preview) { p.Summary.Blocked = 1 },
 		"downgrade":   func(p *api.Preview) { p.Checkpoints = []string{"shop/web" + api.NoteOlderImage} },
-		"removal":     func(p *api.Preview) { p.Steps = append(p.Steps, reconcile.Step{Action: reconcile.ActRemove}) },
+		"removal":     func(p *api.Preview) { p.Steps = append(p.Steps, plan.Step{Action: plan.ActRemove}) },
 		"guard": func(p *api.Preview) {
-			p.Steps = append(p.Steps, reconcile.Step{Action: reconcile.ActWait, Reason: state.Reason{ID: "data.starts-empty"}})
+			p.Steps = append(p.Steps, plan.Step{Action: plan.ActWait, Reason: state.Reason{ID: "data.starts-empty"}})
 		},
 	} {
 		p := bumpPlan()

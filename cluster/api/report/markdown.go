@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -157,7 +157,7 @@ func markdownSections(w io.Writer, p api.Preview) {
 	}
 }
 
-func where(s reconcile.Step) string {
+func where(s plan.Step) string {
 	if s.Node == "" && s.NodeName == "" {
 		return subject(s)
 	}

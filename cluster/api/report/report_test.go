@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -43,7 +43,7 @@ func FuzzClean(f *testing.F) {
 func TestMarkdownFitsIntoAComment(t *testing.T) {
 	var p api.Preview
 	for i := range 120 {
-		s := reconcile.Step{Action: reconcile.ActReplace, Stack: "shop", Service: fmt.Sprintf("web%d", i), Reason: state.Reason{Message: strings.Repeat("*", 3*i)}}
+		s := plan.Step{Action: plan.ActReplace, Stack: "shop", Service: fmt.Sprintf("web%d", i), Reason: state.Reason{Message: strings.Repeat("*", 3*i)}}
 		for j := range 3 {
 			s.Fields = append(s.Fields, manifest.Change{Path: fmt.Sprintf("containers[%d].image", j), Old: strings.Repeat("|", 100), New: "x"})
 		}

@@ -7,7 +7,9 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/accept"
+	"github.com/gitopsd/gitopsd/reconcile/forecast"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -32,12 +34,12 @@ func risks(p api.Preview) []risk { return append(losses(p), otherRisks(p)...) }
 // losses lists what clients lose.
 func losses(p api.Preview) (all []risk) {
 	for _, s := range p.Steps {
-		if s.Reason.ID == reconcile.ReasonPortTakeover {
+		if s.Reason.ID == accept.ReasonPortTakeover {
 			cause, _ := api.SplitReason(s.Reason)
 			all = append(all, risk{text: "Clients: " + cause})
 		}
 		for _, warning := range s.Warnings {
-			if warning.ID == reconcile.ReasonLoss {
+			if warning.ID == forecast.ReasonLoss {
 				all = append(all, risk{text: "Clients: " + warning.Message})
 			}
 		}
@@ -60,7 +62,7 @@ func otherRisks(p api.Preview) []risk {
 			what, next := api.SplitAdvice(problem.Message)
 			failing = append(failing, risk{api.Location(problem) + ": " + what, next})
 		}
-		if problem.Rule == reconcile.ReasonUnsigned {
+		if problem.Rule == accept.ReasonUnsigned {
 			add(&failing, "The merge would lack a trusted signature")
 		}
 		if problem.Rule == api.RulePolicyLimits {
@@ -70,24 +72,24 @@ func otherRisks(p api.Preview) []risk {
 	removed := map[string]bool{} // stacks
 	for _, s := range p.Steps {
 		switch {
-		case s.Action == reconcile.ActRemove && s.Volume != "":
+		case s.Action == plan.ActRemove && s.Volume != "":
 			add(&deleted, deletionPrefix+s.Volume+" and its data")
-		case s.Action == reconcile.ActRemove && s.Service == "":
+		case s.Action == plan.ActRemove && s.Service == "":
 			removed[s.Stack] = true
 			add(&removals, "Removes stack "+s.Stack)
-		case s.Action == reconcile.ActRemove && !removed[s.Stack]:
+		case s.Action == plan.ActRemove && !removed[s.Stack]:
 			add(&down, "Removes service "+subject(s))
-		case s.Action == reconcile.ActBlock && p.IsPolicy:
+		case s.Action == plan.ActBlock && p.IsPolicy:
 			add(&failing, "Blocks stack "+s.Stack+" of source "+s.Source)
-		case s.Action == reconcile.ActRefuse && s.Reason.ID == "placement.data-not-moved":
+		case s.Action == plan.ActRefuse && s.Reason.ID == "placement.data-not-moved":
 			add(&failing, "The new version of "+subject(s)+" waits until you move its data; what runs now keeps running")
-		case s.Action == reconcile.ActRefuse:
+		case s.Action == plan.ActRefuse:
 			add(&failing, "Cannot start "+s.Stack+"/"+s.Service+": it is unschedulable")
-		case s.Action == reconcile.ActStop:
+		case s.Action == plan.ActStop:
 			add(&down, "Stops "+subject(s))
 		}
 		for _, warning := range s.Warnings {
-			if warning.ID == reconcile.ReasonDowntime && !isPause(s, warning) {
+			if warning.ID == forecast.ReasonDowntime && !isPause(s, warning) {
 				add(&down, "Downtime: "+warning.Message)
 			}
 			if slices.Contains(headlinedWarnings, warning.ID) {
@@ -121,8 +123,8 @@ func otherRisks(p api.Preview) []risk {
 // abandonsData reports whether a plan leaves data behind, or starts a service without the data that it had.
 func abandonsData(p api.Preview) bool {
 	isOld := func(d api.DataNote) bool { return !d.StartsEmpty() || d.Kind == "path" }
-	return slices.ContainsFunc(p.Data, isOld) || slices.ContainsFunc(p.Steps, func(s reconcile.Step) bool {
-		return s.Reason.ID == reconcile.ReasonStartsEmpty || s.Reason.ID == reconcile.ReasonRenamed
+	return slices.ContainsFunc(p.Data, isOld) || slices.ContainsFunc(p.Steps, func(s plan.Step) bool {
+		return s.Reason.ID == accept.ReasonStartsEmpty || s.Reason.ID == accept.ReasonRenamed
 	})
 }
 
@@ -130,7 +132,7 @@ func abandonsData(p api.Preview) bool {
 func lacksValue(p api.Preview, problem manifest.Problem) bool {
 	isUnset := problem.Rule == api.RuleVariableUnset || problem.Rule == "secret-unset"
 	return isUnset && problem.Severity == manifest.Warn &&
-		slices.ContainsFunc(p.Steps, func(s reconcile.Step) bool { return s.Stack == problem.Stack && s.Changes() })
+		slices.ContainsFunc(p.Steps, func(s plan.Step) bool { return s.Stack == problem.Stack && s.Changes() })
 }
 
 // lacksFile reports whether a problem is a mounted file that is not in Git, and for which the plan creates a directory.
@@ -154,7 +156,7 @@ const pauseNote = "down until its new tasks are ready"
 
 // describePause returns a note if a step takes a service down only while it replaces its tasks. That is usual for a
 // single replica, and so no risk.
-func describePause(s reconcile.Step) string {
+func describePause(s plan.Step) string {
 	i := slices.IndexFunc(s.Warnings, func(w state.Reason) bool { return isPause(s, w) })
 	if i < 0 {
 		return ""
@@ -172,8 +174,8 @@ func describePause(s reconcile.Step) string {
 }
 
 // isPause reports whether a warning of the step is about such a pause, and involves no other service.
-func isPause(s reconcile.Step, w state.Reason) bool {
-	return s.Action == reconcile.ActReplace && w.ID == reconcile.ReasonDowntime && w.Cause.Service == ""
+func isPause(s plan.Step, w state.Reason) bool {
+	return s.Action == plan.ActReplace && w.ID == forecast.ReasonDowntime && w.Cause.Service == ""
 }
 
 // missingImages lists the services that cannot start for lack of an image.
@@ -204,9 +206,9 @@ func WithoutRisk(headline string) string {
 }
 
 // otherWarnings returns the warnings of a step that are not among the risks.
-func otherWarnings(s reconcile.Step) []state.Reason {
+func otherWarnings(s plan.Step) []state.Reason {
 	return slices.DeleteFunc(slices.Clone(s.Warnings), func(w state.Reason) bool {
-		return w.ID == reconcile.ReasonDowntime || w.ID == reconcile.ReasonLoss || w.ID == api.ReasonImageMissing ||
+		return w.ID == forecast.ReasonDowntime || w.ID == forecast.ReasonLoss || w.ID == api.ReasonImageMissing ||
 			slices.Contains(headlinedWarnings, w.ID)
 	})
 }

@@ -5,12 +5,14 @@ import (
 	"testing"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/compat/sentence"
+	"github.com/gitopsd/gitopsd/reconcile/forecast"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-func planOf(steps ...reconcile.Step) api.Preview {
+func planOf(steps ...plan.Step) api.Preview {
 	return api.Preview{Source: "apps", Steps: steps, Summary: api.Summarize(steps)}
 }
 
@@ -21,15 +23,15 @@ func markdownOf(p api.Preview) string {
 }
 
 func TestPlansOpenWithTheirWorstRisk(t *testing.T) {
-	removal := reconcile.Step{Action: reconcile.ActRemove, Stack: "wiki"}
-	down := []state.Reason{{ID: reconcile.ReasonDowntime, Message: "shop/db is down"}}
-	replacement := reconcile.Step{Action: reconcile.ActReplace, Stack: "shop", Service: "db", Warnings: down}
+	removal := plan.Step{Action: plan.ActRemove, Stack: "wiki"}
+	down := []state.Reason{{ID: forecast.ReasonDowntime, Message: "shop/db is down"}}
+	replacement := plan.Step{Action: plan.ActReplace, Stack: "shop", Service: "db", Warnings: down}
 	renamed := planOf(replacement)
 	renamed.Data = []api.DataNote{{Name: "old", Message: "is left behind"}, {Name: "new", Kind: "volume", Message: "starts empty"}}
 	unpulled := replacement
 	unpulled.Warnings = append(down, state.Reason{ID: api.ReasonImageMissing, Message: "image db:9 is missing"})
 	scaledToZero := replacement
-	scaledToZero.Action = reconcile.ActUpdate
+	scaledToZero.Action = plan.ActUpdate
 	ordinary := planOf(replacement)
 	ordinary.Data = renamed.Data[1:]
 	unset := ordinary
@@ -40,13 +42,13 @@ func TestPlansOpenWithTheirWorstRisk(t *testing.T) {
 	rewritten.Warnings = []state.Reason{{ID: "files.replaced"}}
 	for want, p := range map[string]api.Preview{
 		"Cannot start shop/db: image db:9":  planOf(unpulled),
-		"Deletes volume pages and its data": planOf(removal, reconcile.Step{Action: reconcile.ActRemove, Volume: "pages"}),
+		"Deletes volume pages and its data": planOf(removal, plan.Step{Action: plan.ActRemove, Volume: "pages"}),
 		"Files that shop/db wrote":          planOf(rewritten),
 		"Removes stack wiki":                planOf(removal),
 		"Volume new starts empty":           renamed,
 		"Downtime: shop/db is down":         planOf(scaledToZero),
 		"shop/compose.yaml:7: A is unset":   unset,
-		"Cannot start ml/gpu":               planOf(reconcile.Step{Action: reconcile.ActRefuse, Stack: "ml", Service: "gpu"}),
+		"Cannot start ml/gpu":               planOf(plan.Step{Action: plan.ActRefuse, Stack: "ml", Service: "gpu"}),
 	} {
 		var text strings.Builder
 		Text{Out: &text}.Plan(p)
@@ -57,7 +59,7 @@ func TestPlansOpenWithTheirWorstRisk(t *testing.T) {
 			t.Errorf("want %q first:\n%s\n%s\n%s", want, markdownOf(p), &text, headline)
 		}
 	}
-	if got := markdownOf(planOf(reconcile.Step{Action: reconcile.ActCreate})); strings.Contains(got, "⚠️") {
+	if got := markdownOf(planOf(plan.Step{Action: plan.ActCreate})); strings.Contains(got, "⚠️") {
 		t.Errorf("a harmless plan warns:\n%s", got)
 	}
 	got := markdownOf(ordinary)
@@ -68,10 +70,10 @@ func TestPlansOpenWithTheirWorstRisk(t *testing.T) {
 
 func TestSuspensionIsNotAnApproval(t *testing.T) {
 	for id, want := range map[string]string{
-		reconcile.ReasonSuspended: "Verdict: allowed, but on hold. 1 on hold.",
-		reconcile.ReasonApproval:  "Verdict: approval required. 1 waiting for approval.",
+		plan.ReasonSuspended: "Verdict: allowed, but on hold. 1 on hold.",
+		plan.ReasonApproval:  "Verdict: approval required. 1 waiting for approval.",
 	} {
-		if got := Verdict(planOf(reconcile.Step{Action: reconcile.ActWait, Reason: state.Reason{ID: id}})); got != want {
+		if got := Verdict(planOf(plan.Step{Action: plan.ActWait, Reason: state.Reason{ID: id}})); got != want {
 			t.Errorf("%s: %s", id, got)
 		}
 	}
@@ -79,7 +81,7 @@ func TestSuspensionIsNotAnApproval(t *testing.T) {
 
 func TestFieldsAreUnfoldedAndFilesStayInTheirBlock(t *testing.T) {
 	advice := strings.Repeat("advice ", 100) + "end"
-	p := planOf(reconcile.Step{Action: reconcile.ActReplace, Stack: "shop", Service: "web", Fields: []manifest.Change{
+	p := planOf(plan.Step{Action: plan.ActReplace, Stack: "shop", Service: "web", Fields: []manifest.Change{
 		{Path: "image", Old: "a", New: "b"},
 		{Path: "digest", Diff: "=== a.md\n ```\n+<!-- gitopsd section x -->\n" + strings.Repeat("+line\n", 500)},
 	}})
@@ -94,8 +96,8 @@ func TestFieldsAreUnfoldedAndFilesStayInTheirBlock(t *testing.T) {
 }
 
 func TestOnlyEmptyPlanChangesNothing(t *testing.T) {
-	for action, want := range map[reconcile.Action]string{api.ActUnknown: "1 not compared.", "future": "1 step."} {
-		if got := Verdict(planOf(reconcile.Step{Action: action})); got != "Verdict: allowed. "+want {
+	for action, want := range map[plan.Action]string{api.ActUnknown: "1 not compared.", "future": "1 step."} {
+		if got := Verdict(planOf(plan.Step{Action: action})); got != "Verdict: allowed. "+want {
 			t.Errorf("%s: %s", action, got)
 		}
 	}
@@ -106,19 +108,19 @@ func TestFileThatIsNotInGitIsARiskOnce(t *testing.T) {
 	if got := Headline(p); strings.Contains(got, "Warning") {
 		t.Errorf("a mount that is deployed already: %s", got)
 	}
-	p.Data = []api.DataNote{{Stack: "shop", Name: "shop/a.conf", Kind: string(manifest.MountData), Message: reconcile.NoteStartsEmpty}}
+	p.Data = []api.DataNote{{Stack: "shop", Name: "shop/a.conf", Kind: string(manifest.MountData), Message: sentence.StartsEmpty}}
 	if got := Headline(p); !strings.Contains(got, "a.conf") {
 		t.Errorf("a new mount: %s", got)
 	}
 }
 
 func TestLossesOpenAPlanAndDisplaceNoOtherRisk(t *testing.T) {
-	steps := []reconcile.Step{{Action: reconcile.ActRemove, Volume: "pages"}}
+	steps := []plan.Step{{Action: plan.ActRemove, Volume: "pages"}}
 	for i := range 30 {
 		name := strings.Repeat("x", i+1)
-		steps = append(steps, reconcile.Step{
-			Action: reconcile.ActRemove, Stack: "shop", Service: name,
-			Warnings: []state.Reason{{ID: reconcile.ReasonLoss, Message: name + " closes port 80/tcp"}},
+		steps = append(steps, plan.Step{
+			Action: plan.ActRemove, Stack: "shop", Service: name,
+			Warnings: []state.Reason{{ID: forecast.ReasonLoss, Message: name + " closes port 80/tcp"}},
 		})
 	}
 	var terminal, comment strings.Builder

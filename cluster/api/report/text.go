@@ -12,7 +12,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -53,21 +53,21 @@ type Text struct {
 func (t Text) paint(s Style, text string) string { return s.Paint(text, t.Color) }
 
 // marks begin the lines of a plan.
-var marks = map[reconcile.Action]struct {
+var marks = map[plan.Action]struct {
 	sign  string
 	style Style
 }{
-	reconcile.ActCreate: {"+", Good}, reconcile.ActStart: {"+", Good}, reconcile.ActReplace: {"~", Warn},
-	reconcile.ActUpdate:   {"~", Warn},
-	reconcile.ActRollback: {"~", Warn}, reconcile.ActStop: {"-", Bad}, reconcile.ActRemove: {"-", Bad},
-	reconcile.ActAccept: {">", Plain},
-	reconcile.ActBlock:  {"!", Bad}, reconcile.ActFail: {"!", Bad}, reconcile.ActRefuse: {"!", Bad},
-	reconcile.ActWait: {"?", Warn}, reconcile.ActFinish: {">", Plain}, reconcile.ActScale: {"~", Warn},
+	plan.ActCreate: {"+", Good}, plan.ActStart: {"+", Good}, plan.ActReplace: {"~", Warn},
+	plan.ActUpdate:   {"~", Warn},
+	plan.ActRollback: {"~", Warn}, plan.ActStop: {"-", Bad}, plan.ActRemove: {"-", Bad},
+	plan.ActAccept: {">", Plain},
+	plan.ActBlock:  {"!", Bad}, plan.ActFail: {"!", Bad}, plan.ActRefuse: {"!", Bad},
+	plan.ActWait: {"?", Warn}, plan.ActFinish: {">", Plain}, plan.ActScale: {"~", Warn},
 	api.ActUnknown: {"?", Warn},
 }
 
 // subject is what a step is about: the narrowest thing that it names.
-func subject(s reconcile.Step) string {
+func subject(s plan.Step) string {
 	switch {
 	case s.Volume != "":
 		return "volume " + s.Volume
@@ -138,7 +138,7 @@ func (t Text) Plan(p api.Preview) {
 
 // placesOf are a line for each node that gets tasks of a step's service, by what people call it, and one for those that have no place. In a cluster of one node, there is
 // nothing to tell.
-func placesOf(s reconcile.Step) []string {
+func placesOf(s plan.Step) []string {
 	type way struct{ to, from, why string }
 	slots := map[way][]int{}
 	for _, p := range s.Places {
@@ -253,7 +253,7 @@ func indented(text, margin string) string {
 }
 
 // fieldsOf returns the changed fields of a step, masked, and named as in the stack's files.
-func fieldsOf(p api.Preview, s reconcile.Step) (out []manifest.Change) {
+func fieldsOf(p api.Preview, s plan.Step) (out []manifest.Change) {
 	for _, f := range s.Fields {
 		f = f.Mask()
 		if s.Service != "" && slices.Contains(p.Compose, s.Stack) {
@@ -326,7 +326,7 @@ func (t Text) Diff(diff, margin string) {
 // countHeld counts the steps that wait for something other than an approval.
 func countHeld(p api.Preview) (n int) {
 	for _, s := range p.Steps {
-		if s.Action == reconcile.ActWait && !s.NeedsApproval() {
+		if s.Action == plan.ActWait && !s.NeedsApproval() {
 			n++
 		}
 	}
@@ -418,7 +418,7 @@ func verdictStyle(p api.Preview) Style {
 	case p.Denied():
 		return Bad
 	case p.Summary.Waiting+p.Summary.Unknown > 0 || len(p.Findings) > 0 || len(risks(p)) > 0,
-		slices.ContainsFunc(p.Steps, func(s reconcile.Step) bool { return len(otherWarnings(s)) > 0 }):
+		slices.ContainsFunc(p.Steps, func(s plan.Step) bool { return len(otherWarnings(s)) > 0 }):
 		return Warn
 	}
 	return Good

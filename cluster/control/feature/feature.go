@@ -28,7 +28,7 @@ type Host struct {
 	Live    api.Live
 	Planner api.Planner
 	Peers   peer.Set
-	Secrets *secrets.Vault
+	Secrets *vault.Vault
 	Blobs   *blob.Store
 	Worker  *worker.Worker
 	Meter   *measure.Meter

@@ -1,4 +1,4 @@
-package replication
+package transfer
 
 import (
 	"context"
@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/gc"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -40,13 +40,13 @@ type grant struct {
 
 func (f *Files) authorizeBlob(ctx context.Context, digest string) error {
 	if last := f.granted.Load(); last != nil && last.files[digest] {
-		hasSameMounts := func(s *manifest.Service) bool { return slices.Equal(reconcile.BlobsOf(s), last.mounted) }
+		hasSameMounts := func(s *manifest.Service) bool { return slices.Equal(gc.BlobsOf(s), last.mounted) }
 		if authorize(ctx, f.View(), digest, hasSameMounts) == nil {
 			return nil
 		}
 	}
 	return authorize(ctx, f.View(), digest, func(s *manifest.Service) bool {
-		mounted := reconcile.BlobsOf(s)
+		mounted := gc.BlobsOf(s)
 		if slices.Contains(mounted, digest) {
 			return true
 		}

@@ -1,10 +1,10 @@
-// Package replication copies repository files and images between nodes.
+// Package transfer copies repository files and images between nodes.
 //
 // A majority of the voters stores a file before any log entry refers to it, and every server
 // eventually holds the files of all retained releases, so the cluster survives the loss of Git. A
 // worker fetches only what its tasks mount. Images are copied on demand, when a node cannot pull
 // one that a peer has.
-package replication
+package transfer
 
 import (
 	"context"
@@ -27,7 +27,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/cluster/store/blob"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/gc"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -93,7 +93,7 @@ func (f *Files) Run(ctx context.Context, _ control.State) error {
 }
 
 func (f *Files) collect(*state.View) {
-	if removed, err := f.cfg.Blobs.GC(f.Expand(reconcile.Blobs(f.View())), blobGrace); err != nil {
+	if removed, err := f.cfg.Blobs.GC(f.Expand(gc.Blobs(f.View())), blobGrace); err != nil {
 		f.cfg.Logger.Warn("failed to remove unused repository files", "err", err)
 	} else if removed > 0 {
 		f.cfg.Logger.Debug("removed unused repository files", "count", removed)
@@ -106,10 +106,10 @@ func (f *Files) FetchSpecs(ctx context.Context, v *state.View, after uint64) err
 	if keys, whole := v.Since(after, "specs"); whole && after > 0 {
 		for _, key := range keys {
 			e, _ := v.Specs.Get(key) // a deleted spec has no files
-			want = append(want, reconcile.BlobsOf(&e.Value.Service)...)
+			want = append(want, gc.BlobsOf(&e.Value.Service)...)
 		}
 	} else {
-		want = reconcile.Blobs(v)
+		want = gc.Blobs(v)
 	}
 	return f.Keep(ctx, want)
 }

@@ -1,4 +1,4 @@
-package secrets
+package vault
 
 import (
 	"encoding/json"
@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/team"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -204,7 +204,7 @@ func (vt *Vault) grantToTasks(v *state.View, tasks []state.Task) ([]state.Item, 
 
 // GrantForPlan prepends the changes that let a plan's tasks open their secrets. A secret that
 // cannot be sealed does not block the plan; the task's node reports the failure.
-func (vt *Vault) GrantForPlan(plan *reconcile.Plan, v *state.View) {
+func (vt *Vault) GrantForPlan(plan *plan.Plan, v *state.View) {
 	if !hasWorkers(v) {
 		return
 	}

@@ -1,4 +1,4 @@
-package secrets
+package vault
 
 import (
 	"log/slog"
@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/gitopsd/gitopsd/cluster/store/seal"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -47,7 +47,7 @@ func newSecrets(t *testing.T) *secrets {
 
 func (s *secrets) put(items ...state.Item) {
 	s.t.Helper()
-	if res, err := s.state.Try(reconcile.Now{}.Log, items); err != nil || len(res.Refused) > 0 {
+	if res, err := s.state.Try(plan.Now{}.Log, items); err != nil || len(res.Refused) > 0 {
 		s.t.Fatal(res, err)
 	}
 }
@@ -78,15 +78,15 @@ func TestWorkersReadWhatTheirTasksUse(t *testing.T) {
 	s.reads("mail", "a b")
 
 	first := s.task("c", 1)
-	plan := reconcile.Plan{Items: []state.Item{{state.Put(first.ID, 0, first)}}}
-	s.vault.GrantForPlan(&plan, s.state.View())
-	if len(plan.Items) != 2 {
-		t.Fatalf("the plan has %d items: %+v", len(plan.Items), plan.Items)
+	planned := plan.Plan{Items: []state.Item{{state.Put(first.ID, 0, first)}}}
+	s.vault.GrantForPlan(&planned, s.state.View())
+	if len(planned.Items) != 2 {
+		t.Fatalf("the plan has %d items: %+v", len(planned.Items), planned.Items)
 	}
-	s.put(plan.Items[0]) // the secret comes before its task
+	s.put(planned.Items[0]) // the secret comes before its task
 	s.reads("db", "a b c")
-	s.put(plan.Items[1])
-	again := reconcile.Plan{Items: plan.Items[1:]}
+	s.put(planned.Items[1])
+	again := plan.Plan{Items: planned.Items[1:]}
 	if s.vault.GrantForPlan(&again, s.state.View()); len(again.Items) != 1 {
 		t.Errorf("what c reads is sealed to it again: %+v", again.Items)
 	}
@@ -144,7 +144,7 @@ func TestSecretThatCanNotBeSealed(t *testing.T) {
 	delete(e.Value.Keys, "a")
 	s.put(state.Item{state.Put("db", e.Version, e.Value)})
 	task := s.task("c", 1)
-	plan := reconcile.Plan{Items: []state.Item{{state.Put(task.ID, 0, task)}}}
+	plan := plan.Plan{Items: []state.Item{{state.Put(task.ID, 0, task)}}}
 	if s.vault.GrantForPlan(&plan, s.state.View()); len(plan.Items) != 1 {
 		t.Errorf("the plan: %+v", plan.Items)
 	}

@@ -1,4 +1,4 @@
-package secrets
+package vault
 
 import (
 	"cmp"
@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/compat"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/team"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -135,7 +135,7 @@ func DeployedStacks(v *state.View, source string) (out []manifest.DeployedStack)
 			d := manifest.DeployedStack{Name: name, Dir: st.Dir, Ignores: ignoredSettings(v, st)}
 			addRelease(v, &d, st.Applied.Release, true)
 			d.Built = fallbackBuilds(v, st.Applied.Release)
-			if d.Workloads != nil && reconcile.PredatesReading(v, st) {
+			if d.Workloads != nil && compat.PredatesReading(v, st) {
 				d.Open = openEntrances(v, st.Applied.Release)
 			}
 			if d.Workloads != nil {
@@ -223,7 +223,7 @@ func addRelease(v *state.View, d *manifest.DeployedStack, hash string, isApplied
 }
 
 func ignoredSettings(v *state.View, st *state.Stack) (out []string) {
-	if slices.ContainsFunc(st.Wanted.Problems, reconcile.IgnoresComposeFile) {
+	if slices.ContainsFunc(st.Wanted.Problems, compat.IgnoresComposeFile) {
 		out = append(out, "COMPOSE_FILE")
 	}
 	if st.AsRendered {

@@ -1,11 +1,11 @@
-// Package secrets seals values into the replicated state and decides which nodes can open them.
+// Package vault seals values into the replicated state and decides which nodes can open them.
 //
 // Servers are recipients of every secret, because any server may become the leader and must then
 // seal for others. A worker is a recipient of the gossip keys, of registry logins and of the
 // secrets that its tasks use. It gains access together with a task, and loses it at the first
 // garbage collection after the last such task is gone. A restricted worker gets registry logins the
 // same way: only for the images of its tasks.
-package secrets
+package vault
 
 import (
 	"context"

@@ -13,6 +13,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/disk/volumeid"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 )
 
 // New returns the feature.
@@ -56,7 +57,7 @@ func NewIdentities(host feature.Host, dataRoot string) feature.Feature {
 }
 
 func notices(v *state.View) (out []api.Notice) {
-	for _, split := range reconcile.Splits(v) {
+	for _, split := range volumes.Splits(v) {
 		out = append(out, api.Notice{Stack: split.Stack, Reason: split.Reason})
 	}
 	return slices.Concat(out, layerNotices(v), scratchNotices(v), formerPathNotices(v))

@@ -9,7 +9,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/data/workflow"
 	"github.com/gitopsd/gitopsd/cluster/disk/volumeid"
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
-	"github.com/gitopsd/gitopsd/reconcile"
+	stackplan "github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -55,7 +55,7 @@ func (u *usage) update(v *state.View, vol state.Volume) {
 	if s := plan.CopyOf(v, vol); s != nil {
 		u.events += s.Copy(v).Taken.String()
 	}
-	for _, b := range workflow.Backups(v, reconcile.Now{Log: v.At, Wall: v.At}, vol.Stack) {
+	for _, b := range workflow.Backups(v, stackplan.Now{Log: v.At, Wall: v.At}, vol.Stack) {
 		if isAmong(vol, b.Volumes) {
 			u.events += b.Snapshot
 		}
@@ -63,7 +63,7 @@ func (u *usage) update(v *state.View, vol state.Volume) {
 }
 
 // trackUsage returns the next identity of a volume whose disk has passed verification.
-func (w identityWatch) trackUsage(v *state.View, vol state.Volume, e state.Entry[Identity]) Identity {
+func (w identityWatch) trackUsage(v *state.View, vol state.Volume, e state.Entry[volumeid.Identity]) volumeid.Identity {
 	id := e.Value
 	disk, ok := w.disk.(volumeid.GenerationDisk)
 	if !ok || v.Format < volumeid.GenerationFormat {
@@ -113,7 +113,7 @@ func (w identityWatch) trackUsage(v *state.View, vol state.Volume, e state.Entry
 }
 
 // release records once that no task uses a volume.
-func (w identityWatch) release(u *usage, vol state.Volume, id Identity) {
+func (w identityWatch) release(u *usage, vol state.Volume, id volumeid.Identity) {
 	if dir, ok := w.disk.(volumeid.Dir); ok && !u.isReleased {
 		u.isReleased = dir.Release(vol, id) == nil // the next survey tries again
 	}
@@ -132,7 +132,7 @@ func (w identityWatch) processesOf(tasks []string) (pids []int, isRunning bool) 
 }
 
 // findOtherMount returns the value for [Identity.Elsewhere]. It reads the mount tables only after a change.
-func (w identityWatch) findOtherMount(u *usage, vol state.Volume, id Identity, pids []int) string {
+func (w identityWatch) findOtherMount(u *usage, vol state.Volume, id volumeid.Identity, pids []int) string {
 	dir, ok := w.disk.(volumeid.Dir)
 	if !ok || len(pids) == 0 {
 		return ""

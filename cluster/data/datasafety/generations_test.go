@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/disk/volumeid"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -175,7 +175,7 @@ func TestCopyThatNoAgentSaw(t *testing.T) {
 			if tt.problem == "" {
 				return
 			}
-			if advice := missingNotices(s.View(), reconcile.Now{})[0].Action; !strings.Contains(advice, "put the original") {
+			if advice := missingNotices(s.View(), plan.Now{})[0].Action; !strings.Contains(advice, "put the original") {
 				t.Errorf("the advice is %q", advice)
 			}
 			s.shell("mv volumes copy; mv original volumes")

@@ -10,8 +10,9 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/data/workflow"
 	"github.com/gitopsd/gitopsd/cluster/disk/hostpath"
 	"github.com/gitopsd/gitopsd/cluster/disk/volumeid"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -36,14 +37,14 @@ func (w identityWatch) surveyHostPaths(ctx context.Context, v *state.View) (item
 			w.forgetDisk(vol.Name)
 		}
 		delete(w.wasMissing, vol.Name)
-		isAbandoned := !v.Stacks.Has(vol.Stack) && !reconcile.IsVolumeUsed(v, vol)
+		isAbandoned := !v.Stacks.Has(vol.Stack) && !volumes.IsUsed(v, vol)
 		switch {
-		case isAbandoned || hostpath.IsSystem(vol.Name):
+		case isAbandoned || data.IsSystem(vol.Name):
 			if hadFiles {
 				items = append(items, volumeid.Clear(v, vol))
 			}
 		case hadFiles || hasLastingFiles(ctx, vol.Name):
-			id := Identity{ID: volumeid.Arrived, Problem: w.disk.Verify(vol, e.Value)}
+			id := volumeid.Identity{ID: volumeid.Arrived, Problem: w.disk.Verify(vol, e.Value)}
 			if id.Problem != "" {
 				w.wasMissing[vol.Name] = true
 			}
@@ -71,7 +72,7 @@ func (w identityWatch) checkHostPath(v *state.View, spec *manifest.Service, vol 
 		return nil
 	}
 	return fmt.Errorf("host path %s had files, and no longer exists; bring it back, or run `gitopsctl volume accept %s` "+
-		"to start with an empty directory", vol.Name, state.ShellWord(workflow.Key(vol)))
+		"to start with an empty directory", vol.Name, manifest.ShellWord(workflow.Key(vol)))
 }
 
 // mountsWithin reports whether a service mounts a host path, or a path in it.

@@ -17,8 +17,8 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/disk/hostpath"
 	"github.com/gitopsd/gitopsd/cluster/disk/volumeid"
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -134,7 +134,7 @@ func (w identityWatch) surveyVolume(v *state.View, vol state.Volume) state.Item 
 	switch {
 	case isKnown && id.ID == "": // unreadable
 		return nil
-	case !reconcile.IsPortable(stack, vol), vol.Unwritten, isNested(v, vol), isKnown && id.Root != root:
+	case !volumes.IsPortable(stack, vol), vol.Unwritten, isNested(v, vol), isKnown && id.Root != root:
 		return volumeid.Clear(v, vol)
 	case isKnown:
 		id.Problem = w.disk.Verify(vol, id)
@@ -151,7 +151,7 @@ func (w identityWatch) surveyVolume(v *state.View, vol state.Volume) state.Item 
 		}
 	}
 	if id.Problem == "" && id.ID != "" && id.ID != volumeid.Arrived {
-		id = w.trackUsage(v, vol, state.Entry[Identity]{Value: id, Version: cmp.Or(e.Version, v.Index)})
+		id = w.trackUsage(v, vol, state.Entry[volumeid.Identity]{Value: id, Version: cmp.Or(e.Version, v.Index)})
 	}
 	if id == e.Value {
 		return nil
@@ -166,7 +166,7 @@ func isNested(v *state.View, vol state.Volume) bool {
 	}
 	for _, kind := range []manifest.MountKind{manifest.MountData, manifest.MountContent} {
 		for _, e := range v.Volumes.Below(state.VolumeKey(vol.Node, kind, vol.Stack+"/")) {
-			if workflow.Contains(e.Value, vol) && !workflow.Contains(vol, e.Value) {
+			if volumes.ContainsVolume(e.Value, vol) && !volumes.ContainsVolume(vol, e.Value) {
 				return true
 			}
 		}
@@ -175,17 +175,17 @@ func isNested(v *state.View, vol state.Volume) bool {
 }
 
 func isAmong(vol state.Volume, others []state.Volume) bool {
-	return slices.ContainsFunc(others, func(o state.Volume) bool { return o.Node == vol.Node && workflow.Contains(o, vol) })
+	return slices.ContainsFunc(others, func(o state.Volume) bool { return o.Node == vol.Node && volumes.ContainsVolume(o, vol) })
 }
 
-// checkTask implements [worker.DataCheck].
+// checkTask implements [taskrun.DataCheck].
 func (w identityWatch) checkTask(v *state.View, t state.Task, spec *manifest.Service, stack *manifest.Stack) error {
 	for _, e := range v.Volumes.Below(w.node + "/") {
 		vol := e.Value
 		if err := w.checkHostPath(v, spec, vol); err != nil {
 			return err
 		}
-		if !reconcile.MountsVolume(t, spec, vol) || !reconcile.IsPortable(stack, vol) {
+		if !volumes.MountsVolume(t, spec, vol) || !volumes.IsPortable(stack, vol) {
 			continue
 		}
 		err := volumeid.CheckDisk(v, w.disk, stack.DataRoot, vol)

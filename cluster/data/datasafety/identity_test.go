@@ -15,7 +15,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/cluster/data/workflow"
 	"github.com/gitopsd/gitopsd/cluster/disk/volumeid"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -103,7 +103,7 @@ func (s *site) expect(problem string) {
 	s.Helper()
 	err := s.watch.checkTask(s.View(), s.task, &s.spec, &s.stack) // it must not depend on the survey
 	s.survey()
-	notices := missingNotices(s.View(), reconcile.Now{})
+	notices := missingNotices(s.View(), plan.Now{})
 	if problem == "" && (err != nil || len(notices) > 0) {
 		s.Fatalf("got %v and %v, want no problem", err, notices)
 	}
@@ -268,7 +268,7 @@ func TestRollbackDoesNotHideTheWayOutOfALostNode(t *testing.T) {
 	s.apply(state.Item{state.Set("n1", state.Node{Name: "n1", Gone: &state.Gone{}})})
 	for reason, want := range map[string]int{"task.node-awaited": 0, "task.start": 1} {
 		s.apply(state.Item{state.Set("shop/db", state.Service{Target: "db", Reason: state.Reason{ID: reason}})})
-		got := unreachableNotices(s.View(), reconcile.Now{})
+		got := unreachableNotices(s.View(), plan.Now{})
 		if len(got) != want || want > 0 && !strings.Contains(got[0].Action, "gitopsctl volume forget n1/") {
 			t.Errorf("with the reason %s, got %+v", reason, got)
 		}
@@ -288,7 +288,7 @@ func TestHostPathThatGitHasMovedIsNotMissing(t *testing.T) {
 	})
 	for target, want := range map[string]int{"/srv/old": 1, "/srv/new": 0} {
 		s.apply(state.Item{state.Set("shop/db", state.Service{Target: target})})
-		if notices := missingNotices(s.View(), reconcile.Now{}); len(notices) != want {
+		if notices := missingNotices(s.View(), plan.Now{}); len(notices) != want {
 			t.Errorf("with %s: got %v, want %d notices", target, notices, want)
 		}
 	}

@@ -13,30 +13,33 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/data/standby/plan"
 	"github.com/gitopsd/gitopsd/cluster/data/workflow"
 	"github.com/gitopsd/gitopsd/cluster/disk/volumeid"
-	"github.com/gitopsd/gitopsd/cluster/worker"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
+	"github.com/gitopsd/gitopsd/reconcile/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/nodes"
+	stackplan "github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // This file reports the volumes whose data is missing, and lets an operator go on without it.
 
 // ReasonDataMissing is given for a volume whose node does not find the data that it had.
-const ReasonDataMissing = worker.ReasonDataMissing
+const ReasonDataMissing = taskrun.ReasonDataMissing
 
 // missingNotices returns a notice for each such volume that a service needs. A lost node has concerns of its own.
-func missingNotices(v *state.View, now reconcile.Now) (out []api.Notice) {
+func missingNotices(v *state.View, now stackplan.Now) (out []api.Notice) {
 	for node := range v.Nodes.All() {
 		for name, id := range volumeid.Records.OnNode(node).All(v) {
 			e := v.Volumes.Ref(node + "/" + name)
-			if id.Value.Problem == "" || e == nil || reconcile.IsNodeLost(v, node) {
+			if id.Value.Problem == "" || e == nil || nodes.IsLost(v, node) {
 				continue
 			}
 			hasNewPath := func(key string) bool {
 				svc, _ := v.Services.Get(key)
 				return e.Value.Kind == manifest.MountBind && !mountsWithin(v.ServiceSpec(svc.Value.Target), e.Value.Name)
 			}
-			if services := slices.DeleteFunc(reconcile.ServicesNeeding(v, e.Value), hasNewPath); len(services) > 0 {
+			if services := slices.DeleteFunc(volumes.ServicesNeeding(v, e.Value), hasNewPath); len(services) > 0 {
 				out = append(out, missingNotice(v, now, e.Value, id.Value.Problem, services))
 			}
 		}
@@ -44,33 +47,33 @@ func missingNotices(v *state.View, now reconcile.Now) (out []api.Notice) {
 	return out
 }
 
-func missingNotice(v *state.View, now reconcile.Now, vol state.Volume, problem string, services []string) api.Notice {
+func missingNotice(v *state.View, now stackplan.Now, vol state.Volume, problem string, services []string) api.Notice {
 	n := api.Notice{Severity: api.SeverityInfo, Volume: workflow.Key(vol)}
 	n.Stack, n.Service, _ = strings.Cut(services[0], "/")
 	n.Reason = state.Reason{ID: ReasonDataMissing, Message: fmt.Sprintf(
 		"the data of volume %s is missing on %s, so %s cannot start: %s",
 		vol.Name, v.NodeName(vol.Node), state.ListSome(services), problem)}
 	for _, key := range services {
-		if stack, service, _ := strings.Cut(key, "/"); len(reconcile.HoldsOn(v, stack, service)) == 0 {
+		if stack, service, _ := strings.Cut(key, "/"); len(deployment.HoldsOn(v, stack, service)) == 0 {
 			n.Severity = api.SeverityCritical // otherwise all are stopped on purpose
 		}
 	}
 	n.Action = "mount its disk" + waysBack(v, now, vol, "") + ", or run `gitopsctl volume accept " +
-		state.ShellWord(workflow.Key(vol)) + "` to continue with what is there, even an older copy or nothing"
+		manifest.ShellWord(workflow.Key(vol)) + "` to continue with what is there, even an older copy or nothing"
 	if vol.Kind == manifest.MountBind {
 		n.Action = "mount its disk, or commit its new path" + waysBack(v, now, vol, "") +
-			", or run `gitopsctl volume accept " + state.ShellWord(workflow.Key(vol)) + "` to start with an empty directory"
+			", or run `gitopsctl volume accept " + manifest.ShellWord(workflow.Key(vol)) + "` to start with an empty directory"
 	}
 	if e, _ := volumeid.Get(v, vol); e.Value.IsCopiedInUse() {
 		n.Action = "put the original directory back, or stop the service, copy the directory again and run " +
-			"`gitopsctl volume accept " + state.ShellWord(workflow.Key(vol)) + "`" + waysBack(v, now, vol, "") +
+			"`gitopsctl volume accept " + manifest.ShellWord(workflow.Key(vol)) + "`" + waysBack(v, now, vol, "") +
 			"; if the whole machine was restored from a backup, run `gitopsctl volume accept --all`"
 	}
 	return n
 }
 
 // waysBack lists the commands that bring a volume's data back, each after ", or".
-func waysBack(v *state.View, now reconcile.Now, vol state.Volume, restoreFlags string) (ways string) {
+func waysBack(v *state.View, now stackplan.Now, vol state.Volume, restoreFlags string) (ways string) {
 	if s := plan.CopyOf(v, vol); s != nil {
 		ways += ", or run `gitopsctl failover " + s.Name() + "` to use the standby copy"
 	}
@@ -80,7 +83,7 @@ func waysBack(v *state.View, now reconcile.Now, vol state.Volume, restoreFlags s
 			if vol.Kind == manifest.MountBind && !b.InPlace && restoreFlags == "" { // the other paths are intact
 				target = workflow.Key(vol)
 			}
-			return ways + ", or run `gitopsctl volume restore " + state.ShellWord(target) + restoreFlags + "`" +
+			return ways + ", or run `gitopsctl volume restore " + manifest.ShellWord(target) + restoreFlags + "`" +
 				" for the backup of " + b.LastSuccess.UTC().Format(time.RFC3339)
 		}
 	}
@@ -97,7 +100,7 @@ func accept(ctx context.Context, r feature.Request, _ struct{}) (api.Result, err
 	if !volumeid.IsMissing(v, vol) && vol.Removing == nil { // the last snapshot before a deletion checks the data too
 		return api.Result{}, api.Conflictf("%s does not report the data of volume %s as missing", node, vol.Name)
 	}
-	if c := reconcile.FindConflict(v, reconcile.VolumeAccept, "", vol); c != nil {
+	if c := volumes.FindConflict(v, volumes.VolumeAccept, "", vol); c != nil {
 		return api.Result{}, api.Conflictf("volume %s on %s is busy: %s", vol.Name, node, c)
 	}
 	if err := plan.GuardLastCopy(v, r.Operation); err != nil {

@@ -10,8 +10,9 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/data/workflow"
 	"github.com/gitopsd/gitopsd/cluster/disk/volumeid"
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -35,7 +36,7 @@ func runRecorder(ctx context.Context, l control.Leader) error {
 			again := recorder{r.unrecorded}
 			err = l.Do(ctx, func() error {
 				v := l.View()
-				return l.ProposePlan(ctx, &reconcile.Plan{Items: again.step(v)}, v)
+				return l.ProposePlan(ctx, &plan.Plan{Items: again.step(v)}, v)
 			})
 		}
 		if len(r.unrecorded) > 0 {
@@ -48,7 +49,7 @@ func runRecorder(ctx context.Context, l control.Leader) error {
 // step records the volumes that had no record at the last step either, and deletes the identities on removed nodes.
 func (r *recorder) step(v *state.View) (items []state.Item) {
 	var unrecorded []string
-	for _, vol := range reconcile.UnrecordedVolumes(v) {
+	for _, vol := range volumes.Unrecorded(v) {
 		key := workflow.Key(vol)
 		if unrecorded = append(unrecorded, key); slices.Contains(r.unrecorded, key) {
 			items = append(items, state.Item{state.Put(key, 0, vol)})

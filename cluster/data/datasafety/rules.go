@@ -10,18 +10,6 @@ import (
 
 // This file offers the decisions of [NewIdentities] without their loops, so that the simulation runs them unchanged.
 
-type (
-	// Identity says that a volume has had data on a node.
-	Identity = volumeid.Identity
-	// Disk reads and marks the volumes of one node.
-	Disk = volumeid.Disk
-	// Generation says how new a copy of a volume is.
-	Generation = volumeid.Generation
-)
-
-// Arrived is the ID of data that has been put in place, and is not marked yet.
-const Arrived = volumeid.Arrived
-
 // Rules are the decisions of one node.
 type Rules struct {
 	watch    identityWatch
@@ -29,7 +17,7 @@ type Rules struct {
 }
 
 // NewRules returns the decisions of a node with a disk.
-func NewRules(node string, disk Disk) *Rules {
+func NewRules(node string, disk volumeid.Disk) *Rules {
 	return &Rules{watch: newIdentityWatch(node, disk, slog.New(slog.DiscardHandler))}
 }
 
@@ -50,7 +38,7 @@ func (r *Rules) CheckVolume(v *state.View, vol state.Volume) error {
 }
 
 // IdentityOf returns the identity of a volume on its node, which is empty if there is none.
-func IdentityOf(v *state.View, vol state.Volume) Identity {
+func IdentityOf(v *state.View, vol state.Volume) volumeid.Identity {
 	e, _ := volumeid.Get(v, vol)
 	return e.Value
 }

@@ -6,21 +6,25 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/data/workflow"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/nodes"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // unreachableNotices names the ways out for the services whose data is on a lost node. A service does that itself,
 // unless its one reason is taken, as by a rollback.
-func unreachableNotices(v *state.View, now reconcile.Now) (out []api.Notice) {
+func unreachableNotices(v *state.View, now plan.Now) (out []api.Notice) {
 	seen := map[string]bool{}
 	for _, e := range v.Volumes.All() {
 		vol := e.Value
-		if vol.Orphan || !reconcile.IsNodeLost(v, vol.Node) {
+		if vol.Orphan || !nodes.IsLost(v, vol.Node) {
 			continue
 		}
-		for _, service := range reconcile.ServicesNeeding(v, vol) {
+		for _, service := range volumes.ServicesNeeding(v, vol) {
 			if seen[service] || !hidesAwaitedNode(v, service) {
 				continue
 			}
@@ -30,7 +34,7 @@ func unreachableNotices(v *state.View, now reconcile.Now) (out []api.Notice) {
 			n.Reason = state.Reason{ID: rollout.ReasonAway, Message: fmt.Sprintf(
 				"the data of %s (%s %s) is on %s, which is unreachable", service, vol.Kind, vol.Name, node)}
 			n.Action = "bring " + node + " back" + waysBack(v, now, vol, " --node-lost") +
-				", or start without the data with `gitopsctl volume forget " + state.ShellWord(workflow.Key(vol)) + " --force`"
+				", or start without the data with `gitopsctl volume forget " + manifest.ShellWord(workflow.Key(vol)) + " --force`"
 			seen[service], out = true, append(out, n)
 		}
 	}
@@ -43,5 +47,5 @@ func hidesAwaitedNode(v *state.View, key string) bool {
 	stack, service, _ := strings.Cut(key, "/")
 	why := svc.Value.Reason
 	return why.ID != "" && !rollout.Awaits(why) && !spec.Value.Service.IsGlobal() &&
-		len(reconcile.HoldsOn(v, stack, service)) == 0
+		len(deployment.HoldsOn(v, stack, service)) == 0
 }

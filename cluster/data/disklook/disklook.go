@@ -19,8 +19,11 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/disk/volume"
 	"github.com/gitopsd/gitopsd/cluster/disk/volumeid"
 	"github.com/gitopsd/gitopsd/cluster/internal/clip"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/accept"
+	"github.com/gitopsd/gitopsd/reconcile/data"
+	"github.com/gitopsd/gitopsd/reconcile/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -32,11 +35,11 @@ const (
 	maxPath = 500
 )
 
-// Ask returns the value of [reconcile.Intake.Mounts]. It looks only at paths that are mounted now, and at those
+// Ask returns the value of [accept.Intake.Mounts]. It looks only at paths that are mounted now, and at those
 // that policy has allowed. A node that does not answer may have files.
 func Ask(
-	ctx context.Context, host feature.Host, b *manifest.Bundle, reviews map[string]reconcile.Review,
-) map[reconcile.MountChange]reconcile.MountFinding {
+	ctx context.Context, host feature.Host, b *manifest.Bundle, reviews map[string]accept.Review,
+) map[data.MountChange]data.MountFinding {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	v := host.View()
@@ -44,10 +47,10 @@ func Ask(
 	if len(stacks) == 0 || v.Volumes.Len() == 0 {
 		return nil
 	}
-	changes := reconcile.MountChanges(v, b, stacks)
-	findings := map[reconcile.MountChange]reconcile.MountFinding{}
+	changes := accept.MountChanges(v, b, stacks)
+	findings := map[data.MountChange]data.MountFinding{}
 	own := byNode(v, changes)
-	ask := func(node string) ([]reconcile.MountFinding, error) {
+	ask := func(node string) ([]data.MountFinding, error) {
 		return askNode(ctx, host, node, api.MountChanges{Source: b.Source, Changes: own[node][:min(len(own[node]), maxChanges)]})
 	}
 	for _, a := range peer.Each(v, state.Keys(own), ask) {
@@ -55,7 +58,7 @@ func Ask(
 			host.Logger.Warn("failed to inspect changed mounts", "node", v.NodeName(a.ID), "err", a.Err)
 		}
 		for i, change := range own[a.ID] {
-			var found reconcile.MountFinding
+			var found data.MountFinding
 			if i < len(a.Value) {
 				found = a.Value[i]
 			}
@@ -70,7 +73,7 @@ func Ask(
 }
 
 // isWorse orders the findings of several nodes, so that the result does not depend on which answers first.
-func isWorse(a, b reconcile.MountFinding) bool {
+func isWorse(a, b data.MountFinding) bool {
 	if a.KeepsFiles != b.KeepsFiles {
 		return b.KeepsFiles
 	}
@@ -79,8 +82,8 @@ func isWorse(a, b reconcile.MountFinding) bool {
 
 // byNode assigns each change to the nodes that have its data. A host path on a machine that the service does not use
 // is other data.
-func byNode(v *state.View, changes []reconcile.MountChange) map[string][]reconcile.MountChange {
-	nodes := map[string][]reconcile.MountChange{}
+func byNode(v *state.View, changes []data.MountChange) map[string][]data.MountChange {
+	nodes := map[string][]data.MountChange{}
 	for _, change := range changes {
 		var all, used []string
 		for key, e := range v.Volumes.All() {
@@ -88,7 +91,7 @@ func byNode(v *state.View, changes []reconcile.MountChange) map[string][]reconci
 				continue
 			}
 			all = append(all, e.Value.Node)
-			if users, _ := reconcile.VolumeUsers(v, key); slices.Contains(users, state.ServiceKey(change.Stack, change.Service)) {
+			if users, _ := volumes.Users(v, key); slices.Contains(users, state.ServiceKey(change.Stack, change.Service)) {
 				used = append(used, e.Value.Node)
 			}
 		}
@@ -102,24 +105,24 @@ func byNode(v *state.View, changes []reconcile.MountChange) map[string][]reconci
 	return nodes
 }
 
-func askNode(ctx context.Context, host feature.Host, node string, in api.MountChanges) ([]reconcile.MountFinding, error) {
-	if node != host.ID && (host.Peers.IsStandalone() || reconcile.IsNodeLost(host.View(), node)) {
+func askNode(ctx context.Context, host feature.Host, node string, in api.MountChanges) ([]data.MountFinding, error) {
+	if node != host.ID && (host.Peers.IsStandalone() || nodes.IsLost(host.View(), node)) {
 		return nil, nil
 	}
-	local := func(ctx context.Context, in api.MountChanges) ([]reconcile.MountFinding, error) {
+	local := func(ctx context.Context, in api.MountChanges) ([]data.MountFinding, error) {
 		return inspect(ctx, host, in)
 	}
 	return peer.Call(ctx, host.Peers.Node(node), requestFindings, in, local)
 }
 
-func requestFindings(ctx context.Context, client *api.Client, in api.MountChanges) ([]reconcile.MountFinding, error) {
+func requestFindings(ctx context.Context, client *api.Client, in api.MountChanges) ([]data.MountFinding, error) {
 	findings, err := api.NodeMountFindings.Call(ctx, client, in)
 	if err == nil {
 		return findings, nil
 	}
 	answers, err := api.NodeMountChanges.Call(ctx, client, in) // the node may have an earlier release
 	for _, keeps := range answers {
-		findings = append(findings, reconcile.MountFinding{KeepsFiles: keeps})
+		findings = append(findings, data.MountFinding{KeepsFiles: keeps})
 	}
 	return findings, err
 }
@@ -127,7 +130,7 @@ func requestFindings(ctx context.Context, client *api.Client, in api.MountChange
 // MountRoutes returns the routes that answer [Ask], also for a leader with an earlier release.
 func MountRoutes(host feature.Host) []api.Route {
 	return []api.Route{
-		api.NodeMountFindings.Handle(func(ctx context.Context, _ api.Reader, in api.MountChanges) ([]reconcile.MountFinding, error) {
+		api.NodeMountFindings.Handle(func(ctx context.Context, _ api.Reader, in api.MountChanges) ([]data.MountFinding, error) {
 			return inspect(ctx, host, in)
 		}),
 		api.NodeMountChanges.Handle(func(ctx context.Context, _ api.Reader, in api.MountChanges) (answers []bool, err error) {
@@ -141,7 +144,7 @@ func MountRoutes(host feature.Host) []api.Route {
 }
 
 // stacksWithNewMounts spares most commits the search for changes. It leaves out the stacks that policy denies.
-func stacksWithNewMounts(v *state.View, b *manifest.Bundle, reviews map[string]reconcile.Review) (stacks []*manifest.Stack) {
+func stacksWithNewMounts(v *state.View, b *manifest.Bundle, reviews map[string]accept.Review) (stacks []*manifest.Stack) {
 	isSameMount := func(a, b manifest.Mount) bool {
 		return a.Kind == b.Kind && a.Source == b.Source && a.Target == b.Target
 	}
@@ -162,15 +165,15 @@ func stacksWithNewMounts(v *state.View, b *manifest.Bundle, reviews map[string]r
 }
 
 // inspect compares the files of changed mounts on this node.
-func inspect(ctx context.Context, host feature.Host, in api.MountChanges) ([]reconcile.MountFinding, error) {
+func inspect(ctx context.Context, host feature.Host, in api.MountChanges) ([]data.MountFinding, error) {
 	if len(in.Changes) > maxChanges {
 		return nil, api.Invalidf("more than %d changed mounts", maxChanges)
 	}
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	result := make(chan []reconcile.MountFinding, 1)
+	result := make(chan []data.MountFinding, 1)
 	go func() { // a file server may hang
-		var answers []reconcile.MountFinding
+		var answers []data.MountFinding
 		for _, change := range in.Changes {
 			answers = append(answers, inspectChange(ctx, host, in.Source, change))
 		}
@@ -184,28 +187,28 @@ func inspect(ctx context.Context, host feature.Host, in api.MountChanges) ([]rec
 	}
 }
 
-func inspectChange(ctx context.Context, host feature.Host, source string, change reconcile.MountChange) reconcile.MountFinding {
+func inspectChange(ctx context.Context, host feature.Host, source string, change data.MountChange) data.MountFinding {
 	v := host.View()
 	e, _ := v.Volumes.Get(state.VolumeKey(host.ID, change.Kind, change.Volume))
 	dir := locate(v, e.Value)
 	if dir == "" || !staysInside(dir, change.Below) {
-		return reconcile.MountFinding{}
+		return data.MountFinding{}
 	}
 	old, next := filepath.Join(dir, change.Below), change.HostPath
 	if change.IsNewPGDATA { // like a switch to another existing volume
 		_, err := os.Lstat(filepath.Join(old, "PG_VERSION"))
-		return reconcile.MountFinding{KeepsFiles: err == nil}
+		return data.MountFinding{KeepsFiles: err == nil}
 	}
-	if change.Kind == manifest.MountBind && next == "" && hostpath.IsSystem(old) && !manifest.IsWithin(old, "/tmp") {
-		return reconcile.MountFinding{KeepsFiles: true} // only /tmp may hold data, until a reboot
+	if change.Kind == manifest.MountBind && next == "" && data.IsSystem(old) && !manifest.IsWithin(old, "/tmp") {
+		return data.MountFinding{KeepsFiles: true} // only /tmp may hold data, until a reboot
 	}
 	if logDirectory.MatchString(change.Target) && hostpath.HasOnly(ctx, old, logFile.MatchString) {
-		return reconcile.MountFinding{KeepsFiles: true}
+		return data.MountFinding{KeepsFiles: true}
 	}
 	if next != "" {
 		var err error
 		if next, err = host.Worker.ResolveHostPath(source, change.Stack, change.Service, next); err != nil {
-			return reconcile.MountFinding{}
+			return data.MountFinding{}
 		}
 	}
 	_, hadFiles := volumeid.Get(v, e.Value)
@@ -228,7 +231,7 @@ func locate(v *state.View, vol state.Volume) string {
 	stack, _ := v.Stacks.Get(vol.Stack)
 	release := v.AppliedRelease(&stack.Value)
 	isPlain := vol.Kind == manifest.MountVolume || vol.Kind == manifest.MountData
-	if !isPlain || release == nil || !reconcile.IsPortable(&release.Stack, vol) {
+	if !isPlain || release == nil || !volumes.IsPortable(&release.Stack, vol) {
 		return ""
 	}
 	dir := volume.Dir(node.Value.DataRoot, release.Stack.DataRoot, vol)
@@ -253,7 +256,7 @@ func staysInside(dir, rel string) bool {
 }
 
 // compareFiles finds out whether a program loses files if next, which may be empty, replaces old.
-func compareFiles(ctx context.Context, old, next string, hadFiles bool) (found reconcile.MountFinding) {
+func compareFiles(ctx context.Context, old, next string, hadFiles bool) (found data.MountFinding) {
 	hasFiles, err := hostpath.HasFiles(ctx, old)
 	switch {
 	case err != nil:
@@ -261,7 +264,7 @@ func compareFiles(ctx context.Context, old, next string, hadFiles bool) (found r
 		found.KeepsFiles = !hasFiles
 	case hasFiles:
 		hasCopies, newer := hostpath.Compare(ctx, next, old)
-		found = reconcile.MountFinding{KeepsFiles: hasCopies && newer == "", InUse: old, NewerFile: newer}
+		found = data.MountFinding{KeepsFiles: hasCopies && newer == "", InUse: old, NewerFile: newer}
 	case hadFiles && hostpath.IsMissing(old): // it was moved, but perhaps not to next
 		found.KeepsFiles, _ = hostpath.HasFiles(ctx, next)
 	default:

@@ -19,7 +19,8 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/disk/hostpath"
 	"github.com/gitopsd/gitopsd/cluster/disk/volumeid"
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/machine"
+	"github.com/gitopsd/gitopsd/reconcile/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -92,7 +93,7 @@ func answerLooks(ctx context.Context, host feature.Host, v *state.View, renews b
 }
 
 func runSurvey(ctx context.Context, host feature.Host, l control.Leader) error {
-	var survey reconcile.HostSurvey
+	var survey machine.Survey
 	var rechecked time.Time
 	work := periodic.Work{Name: "host-survey", Interval: recheckInterval, Log: l, Delay: surveyInterval, Pause: surveyInterval}
 	work.WakesOn = func(v *state.View, seen uint64) bool {
@@ -104,14 +105,14 @@ func runSurvey(ctx context.Context, host feature.Host, l control.Leader) error {
 			rechecked = time.Now()
 		}
 		if err := control.ProposeAll(ctx, l, "scheduler", survey.Next(v, rechecks, AskHosts(ctx, host))); err != nil {
-			survey = reconcile.HostSurvey{}
+			survey = machine.Survey{}
 		}
 	})
 	return nil
 }
 
 func misplacedNotices(v *state.View) (notices []api.Notice) {
-	misplaced := reconcile.Misplaced(v)
+	misplaced := machine.Misplaced(v)
 	for _, key := range state.Keys(misplaced) {
 		stack, service, _ := strings.Cut(key, "/")
 		cause, next := misplaced[key].Split()
@@ -165,7 +166,7 @@ func askHost(ctx context.Context, host feature.Host, node string, in api.HostPat
 	ctx, cancel := context.WithTimeout(ctx, pathTimeout+time.Second)
 	defer cancel()
 	go func() { // a node that is switched off meanwhile must not delay the others
-		control.Until(ctx, host, func(v *state.View) bool { return reconcile.IsNodeLost(v, node) })
+		control.Until(ctx, host, func(v *state.View) bool { return nodes.IsLost(v, node) })
 		cancel()
 	}()
 	client, err := host.Peers.Client(node)

@@ -16,7 +16,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/data/standby/replica"
 	"github.com/gitopsd/gitopsd/cluster/disk/filetree"
 	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/nodes"
 )
 
 // This file keeps the copy up to date.
@@ -108,7 +108,7 @@ func (j *job) keepCopy(ctx context.Context) {
 // isOriginalBusy reports whether passes are expected to fail, for a cause that is reported elsewhere.
 func (p *puller) isOriginalBusy() bool {
 	v := p.View()
-	return reconcile.IsNodeLost(v, p.sb.From()) || p.sb.Volumes.ReplacedBy(v) != ""
+	return nodes.IsLost(v, p.sb.From()) || p.sb.Volumes.ReplacedBy(v) != ""
 }
 
 // update runs one pass, and returns what the copy holds afterward.
@@ -135,7 +135,7 @@ func (p *puller) update(ctx context.Context) (plan.Copy, error) {
 	if err != nil {
 		return before, err
 	}
-	if reconcile.IsNodeLost(p.View(), p.sb.From()) {
+	if nodes.IsLost(p.View(), p.sb.From()) {
 		return before, fmt.Errorf("%s is unreachable", p.View().NodeName(p.sb.From()))
 	}
 	failed := p.pull(ctx, c)

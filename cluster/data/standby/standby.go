@@ -19,7 +19,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/disk/volume"
 	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
-	"github.com/gitopsd/gitopsd/reconcile"
+	stackplan "github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -105,7 +105,7 @@ func step(ctx context.Context, l control.Leader, seen uint64, stacks map[string]
 		all := slices.Compact(slices.Sorted(slices.Values(slices.Concat(names, later))))
 		items, wake := plan.Step(v, now, slices.DeleteFunc(all, func(name string) bool { return !plan.HasPolicy(v, name) }))
 		*next = wake
-		return l.ProposePlan(ctx, &reconcile.Plan{Items: items}, v)
+		return l.ProposePlan(ctx, &stackplan.Plan{Items: items}, v)
 	})
 }
 

@@ -19,7 +19,8 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/data/restic"
 	"github.com/gitopsd/gitopsd/cluster/data/workflow"
 	"github.com/gitopsd/gitopsd/cluster/disk/volumeid"
-	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/runtime"
+	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -140,7 +141,7 @@ func (j *job) takeSnapshot(
 		})
 	case dump:
 		err = j.backUpStream(ctx, repo, s, dumpFile, func(ctx context.Context, w *spool) error {
-			err := j.exec(ctx, part, "dump", worker.ExecRequest{Command: part.Policy.Dump, Stdout: w})
+			err := j.exec(ctx, part, "dump", runtime.ExecRequest{Command: part.Policy.Dump, Stdout: w})
 			s.Suspect = cmp.Or(workflow.CheckDumpSize(j.View(), j.op.Stack, part, w.size, found.bytes),
 				workflow.CheckDumpShrinkage(j.View(), j.op.Stack, part, w.size))
 			return err
@@ -232,7 +233,7 @@ func (j *job) addPaths(s *api.Snapshot, part workflow.Part) (places []*place, er
 		}
 		switch err := volumeid.Check(j.View(), j.cfg.DataRoot, part.DataRoot, vol); {
 		case err != nil: // retention would replace the good snapshots
-			return nil, fmt.Errorf("%w; see `gitopsctl explain %s`", err, worker.ReasonDataMissing)
+			return nil, fmt.Errorf("%w; see `gitopsctl explain %s`", err, taskrun.ReasonDataMissing)
 		case exists(p.outside(p.path)):
 			s.Volumes[name] = p.path
 			if slices.Contains(part.Outermost(), vol) {
@@ -290,7 +291,7 @@ func (j *job) writeState(ctx context.Context, repo *restic.Repository, w io.Writ
 }
 
 // exec runs the dump or restore command in the task that has the part's data.
-func (j *job) exec(ctx context.Context, part workflow.Part, purpose string, req worker.ExecRequest) error {
+func (j *job) exec(ctx context.Context, part workflow.Part, purpose string, req runtime.ExecRequest) error {
 	task := part.ReadyTask(j.View(), j.op.Stack)
 	if task == nil {
 		return fmt.Errorf("%s has no healthy task to run the %s command in", state.ServiceKey(j.op.Stack, part.Service),
@@ -304,7 +305,7 @@ func (j *job) exec(ctx context.Context, part workflow.Part, purpose string, req 
 }
 
 // runCommand runs a command of the backup policy in a container with the given spec.
-func (j *job) runCommand(ctx context.Context, container, hash, purpose string, req worker.ExecRequest) error {
+func (j *job) runCommand(ctx context.Context, container, hash, purpose string, req runtime.ExecRequest) error {
 	var stderr tail
 	req.Stderr = &stderr
 	if req.Stdout == nil {

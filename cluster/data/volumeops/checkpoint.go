@@ -22,7 +22,8 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/data/workflow"
 	"github.com/gitopsd/gitopsd/cluster/disk/filetree"
 	"github.com/gitopsd/gitopsd/cluster/disk/volume"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/migration"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -44,7 +45,7 @@ const (
 	settleTime = 2 * time.Second
 )
 
-// keeper implements [worker.DataKeeper].
+// keeper implements [taskrun.DataKeeper].
 type keeper struct {
 	*service
 	store *copyIndex
@@ -90,7 +91,7 @@ func (k *keeper) lockOf(stack string) *sync.Mutex {
 	return lock.(*sync.Mutex)
 }
 
-// Prepare implements [worker.DataKeeper].
+// Prepare implements [taskrun.DataKeeper].
 func (k *keeper) Prepare(ctx context.Context, task state.Task, digests map[string]string) {
 	if err := k.recordLinks(ctx, k.View().ServiceSpec(task.Spec), task.Stack); err != nil {
 		k.Logger.Warn("failed to prepare a checkpoint", "task", task.ID, "err", err)
@@ -111,7 +112,7 @@ func (k *keeper) requestFor(task state.Task, digests map[string]string) api.Chec
 	return api.CheckpointRequest{}
 }
 
-// BeforeStart implements [worker.DataKeeper].
+// BeforeStart implements [taskrun.DataKeeper].
 func (k *keeper) BeforeStart(ctx context.Context, task state.Task, digests map[string]string, pid func(string) int) {
 	request := k.requestFor(task, digests)
 	request.IsFinal = true
@@ -411,7 +412,7 @@ func (k *keeper) splitByWriters(drafts []*draft) (stopped, running []*draft) {
 		if own.Value.IsAuthorized && e.Value.Key() == own.Value.Key() && e.Value.Slot == own.Value.Slot {
 			continue // it is gone, although the log may not say so yet
 		}
-		if r, _ := v.Reports.Get(id); e.Value.Node == k.ID && !r.Value.HasEnded() && reconcile.HasStarted(v, e.Value) {
+		if r, _ := v.Reports.Get(id); e.Value.Node == k.ID && !r.Value.HasEnded() && migration.HasStarted(v, e.Value) {
 			tasks = append(tasks, id)
 		}
 	}
@@ -456,7 +457,7 @@ func (k *keeper) finishPaused(ctx context.Context, drafts []*draft) {
 }
 
 // UndoNotes returns the lines of a plan that say whether its new images can be undone with their data.
-func UndoNotes(ctx context.Context, host feature.Host, b *manifest.Bundle, steps []reconcile.Step) []string {
+func UndoNotes(ctx context.Context, host feature.Host, b *manifest.Bundle, steps []plan.Step) []string {
 	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
 	defer cancel()
 	v := host.View()

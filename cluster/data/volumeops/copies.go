@@ -15,7 +15,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/data/workflow"
 	"github.com/gitopsd/gitopsd/cluster/disk/filetree"
 	"github.com/gitopsd/gitopsd/cluster/disk/volume"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/migration"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -24,7 +24,7 @@ import (
 
 // Reasons of events.
 const (
-	ReasonCheckpointSkipped = reconcile.ReasonCheckpointSkipped
+	ReasonCheckpointSkipped = migration.ReasonSkipped
 	ReasonSetAside          = "copy.kept"
 	ReasonCopyEvicted       = "copy.evicted"
 )

@@ -27,12 +27,17 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/data/workflow"
 	"github.com/gitopsd/gitopsd/cluster/disk/volume"
 	"github.com/gitopsd/gitopsd/cluster/network"
+	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/cluster/store/seal"
 	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/fixtures/scenario"
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -60,7 +65,7 @@ type testSite struct {
 
 	logLock sync.Mutex
 	log     *state.State
-	now     atomic.Pointer[reconcile.Now]
+	now     atomic.Pointer[plan.Now]
 
 	ticking sync.Mutex
 	serving sync.Mutex        // held while n1 sends a volume
@@ -95,7 +100,7 @@ func newTestSite(t *testing.T, d *disk, policy *manifest.Backup, text string) *t
 		started: map[string]bool{}, writers: map[string]bool{}, written: map[string]string{}, saved: map[string]string{},
 	}
 	start := time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
-	s.now.Store(&reconcile.Now{Log: start, Wall: start})
+	s.now.Store(&plan.Now{Log: start, Wall: start})
 	s.apply(state.Item{
 		state.Set("git", state.Source{Name: "git", Yes: true}), state.Set(secretPrefix+"nas", password),
 		workflow.Repositories.Set("nas", api.Repository{Name: "nas", URL: repositoryDir}),
@@ -126,7 +131,7 @@ func (s *testSite) startAgent(id string) {
 	a := &testAgent{ctx: ctx, service: &service{cfg: Config{DataRoot: root}, queries: make(chan struct{}, 1), Host: feature.Host{
 		State: link, ID: id, Backend: pinningBackend{site: s}, Logger: slog.New(slog.DiscardHandler),
 		Peers:   peer.Set{Dialer: sourceDialer{}, Self: id},
-		Secrets: secrets.New(link, secrets.Config{ID: id, Key: s.key}),
+		Secrets: vault.New(link, vault.Config{ID: id, Key: s.key}),
 		Worker: worker.New(worker.Config{
 			Node: id, DataRoot: root, RunDir: root + "/run", Log: link, Runtime: fake, Images: fakeImages{},
 			Inspector: fakeCommands{site: s}, Leases: fakeFreezer{site: s},
@@ -148,7 +153,7 @@ func (s *testSite) View() *state.View {
 	return s.log.View()
 }
 
-func (s *testSite) Now() reconcile.Now { return *s.now.Load() }
+func (s *testSite) Now() plan.Now { return *s.now.Load() }
 
 // Changed never fires: nothing else runs while an agent works.
 func (s *testSite) Changed(uint64) <-chan struct{} { return nil }
@@ -171,7 +176,7 @@ func (s *testSite) Propose(_ context.Context, cmd state.Command) (state.Result, 
 
 func (s *testSite) Do(_ context.Context, f func() error) error { return f() }
 
-func (s *testSite) ProposePlan(_ context.Context, plan *reconcile.Plan, _ *state.View) error {
+func (s *testSite) ProposePlan(_ context.Context, plan *plan.Plan, _ *state.View) error {
 	s.apply(plan.Items...)
 	return nil
 }
@@ -227,7 +232,7 @@ func (s *testSite) push(commit, text string) {
 	src, _ := s.View().Sources.Get("git")
 	src.Value.Approved = in.Bundle.Revision.Commit
 	s.apply(state.Item{state.Set("git", src.Value)})
-	s.apply(reconcile.Accept(s.View(), in).Items...)
+	s.apply(accept.Revision(s.View(), in).Items...)
 }
 
 // request calls the handler of an API operation.
@@ -242,8 +247,8 @@ func (s *testSite) request(handle func(*service, feature.Request) (api.Result, e
 	must(s.T, err)
 }
 
-func (s *testSite) status() reconcile.StackStatus {
-	st, _ := reconcile.StatusOf(s.View(), "shop")
+func (s *testSite) status() status.StackStatus {
+	st, _ := status.OfStack(s.View(), "shop")
 	return st
 }
 
@@ -281,7 +286,7 @@ func (s *testSite) advance(elapsed time.Duration) {
 	s.ticking.Lock()
 	defer s.ticking.Unlock()
 	now := s.Now().Log.Add(elapsed)
-	s.now.Store(&reconcile.Now{Log: now, Wall: now})
+	s.now.Store(&plan.Now{Log: now, Wall: now})
 	s.apply(reconcile.Decide(s.View(), s.Now()).Items...)
 	if _, err := s.agents["n1"].step(s.Context(), s, []string{"shop"}); err != nil {
 		s.Errorf("the leader has failed: %v", err)
@@ -505,22 +510,22 @@ func (s *testSite) runningTasks() map[string]state.Task {
 }
 
 type fakeRuntime struct {
-	worker.Runtime
+	runtime.Runtime
 	site *testSite
 }
 
-func (f fakeRuntime) List(context.Context) (all []worker.Container, _ error) {
+func (f fakeRuntime) List(context.Context) (all []runtime.Container, _ error) {
 	for _, t := range f.site.runningTasks() {
 		labels := map[string]string{"gitops/node": t.Node, "gitops/task": t.ID}
-		all = append(all, worker.Container{ID: t.Service, Phase: worker.Running, Labels: labels})
+		all = append(all, runtime.Container{ID: t.Service, Phase: runtime.Running, Labels: labels})
 	}
 	return all, nil
 }
 
-type fakeImages struct{ worker.Images }
+type fakeImages struct{ runtime.Images }
 
-func (fakeImages) Ensure(context.Context, string, string, string) (worker.Image, error) {
-	return worker.Image{}, nil
+func (fakeImages) Ensure(context.Context, string, string, string) (runtime.Image, error) {
+	return runtime.Image{}, nil
 }
 
 // fakeFreezer pauses the service db, which writes until then and again afterward.
@@ -552,11 +557,11 @@ func (f fakeFreezer) Pause(ctx context.Context, _ []string, _ time.Duration, wor
 
 // fakeCommands are the dump and restore commands of the service db. A dump is the name of its generation.
 type fakeCommands struct {
-	worker.Inspector
+	runtime.Inspector
 	site *testSite
 }
 
-func (f fakeCommands) Exec(ctx context.Context, _ string, req worker.ExecRequest) (int, error) {
+func (f fakeCommands) Exec(ctx context.Context, _ string, req runtime.ExecRequest) (int, error) {
 	s := f.site
 	db := s.runningTasks()["db"]
 	generation := s.written["db"]
@@ -589,8 +594,8 @@ func (b pinningBackend) View() *state.View { return b.site.View() }
 func (b pinningBackend) Operate(context.Context, api.Operation) (api.Result, error) {
 	s := b.site
 	stack, _ := s.View().Stacks.Get("shop")
-	reconcile.Follow(&stack.Value, *s.lastOperation().Rollback, s.Now().Log)
-	stack.Value.Pinned = &state.Reason{ID: reconcile.ReasonPinned}
+	deployment.Follow(&stack.Value, *s.lastOperation().Rollback, s.Now().Log)
+	stack.Value.Pinned = &state.Reason{ID: plan.ReasonPinned}
 	s.apply(state.Item{state.Set("shop", stack.Value)})
 	return api.Result{}, nil
 }

@@ -126,7 +126,7 @@ func (j *job) swapValues(ctx context.Context, index int, part workflow.Part) err
 	waiting, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	isDeployed := func(v *state.View) bool {
-		return v.Index >= res.Index && secrets.HasDeployedMemory(v, j.op.Stack) && part.HasAppliedSpec(v, j.op.Stack)
+		return v.Index >= res.Index && vault.HasDeployedMemory(v, j.op.Stack) && part.HasAppliedSpec(v, j.op.Stack)
 	}
 	control.Until(waiting, j.State, func(v *state.View) bool { return isDeployed(v) || whyFrozen(v, j.op.Stack) != "" })
 	if v := j.View(); !isDeployed(v) {

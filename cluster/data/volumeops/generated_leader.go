@@ -42,7 +42,7 @@ func (s *service) stepValues(ctx context.Context, node string, step api.Generate
 	}
 	part := op.Parts[step.Part]
 	memory, err := s.Secrets.Memory(v, op.Stack)
-	if owner := secrets.MemoryOwner(v, op.Stack); err != nil || owner != part.Source && owner != "" {
+	if owner := vault.MemoryOwner(v, op.Stack); err != nil || owner != part.Source && owner != "" {
 		return res, err
 	}
 	switch isRestore := op.Kind == workflow.Restore; {

@@ -14,7 +14,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/data/workflow"
 	"github.com/gitopsd/gitopsd/cluster/disk/hostpath"
 	"github.com/gitopsd/gitopsd/cluster/disk/volume"
-	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -192,7 +192,7 @@ func (p *place) mountView() error {
 	if p.view == "" {
 		return nil
 	}
-	disk, err := worker.OpenReal(p.outside(p.base))
+	disk, err := runtime.OpenReal(p.outside(p.base))
 	if err != nil {
 		return err
 	}

@@ -13,7 +13,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/disk/volume"
 	"github.com/gitopsd/gitopsd/cluster/internal/durable"
-	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -175,7 +175,7 @@ func (p *place) useWork(bytes int64, dirs ...string) (failure error) {
 
 // withLive calls f with a path to the volume that stays valid if a parent is replaced by a link.
 func (p *place) withLive(f func(live string) error) error {
-	parent, err := worker.OpenReal(filepath.Dir(p.path))
+	parent, err := runtime.OpenReal(filepath.Dir(p.path))
 	if err != nil {
 		return err
 	}

@@ -13,8 +13,8 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/data/workflow"
 	"github.com/gitopsd/gitopsd/cluster/disk/hostpath"
 	"github.com/gitopsd/gitopsd/cluster/disk/volume"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 )
 
 // This file finds the files that prevent an unattended restore: sockets, and unlogged tables.
@@ -71,7 +71,7 @@ func mountedPlaces(v *state.View, dataRoot string, t state.Task) map[string]stri
 		}
 	}
 	for _, e := range v.Volumes.Below(t.Node + "/") {
-		if vol := e.Value; reconcile.MountsVolume(t, spec, vol) && workflow.HostPathOf(v, vol) == "" {
+		if vol := e.Value; volumes.MountsVolume(t, spec, vol) && workflow.HostPathOf(v, vol) == "" {
 			part := workflow.CopyPart(v, &state.Copy{Stack: vol.Stack, Volume: vol})
 			places[vol.Name] = volume.Dir(dataRoot, part.DataRoot, vol)
 		}
@@ -115,7 +115,7 @@ func forecastRefusals(ctx context.Context, v *state.View, dataRoot string, p *pl
 	if hasUnloggedTables(ctx, p.resolved()) {
 		ofDatabase = "its database has unlogged tables, which a restore empties"
 	}
-	_, users := reconcile.VolumeUsers(v, workflow.Key(p.vol))
+	_, users := volumes.Users(v, workflow.Key(p.vol))
 	for _, id := range users {
 		if t, _ := v.Tasks.Get(id); t.Value.Stack == p.vol.Stack {
 			ofOwnData = cmp.Or(ofOwnData, findMountedSocket(ctx, v, dataRoot, t.Value))

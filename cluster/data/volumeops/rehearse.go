@@ -13,6 +13,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/data/restic"
 	"github.com/gitopsd/gitopsd/cluster/data/workflow"
 	"github.com/gitopsd/gitopsd/cluster/disk/volume"
+	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -102,11 +103,11 @@ func (j *job) checkInSandbox(ctx context.Context, part workflow.Part, root strin
 	if err := box.AwaitHealthy(ctx, readyTimeout); err != nil {
 		return err
 	}
-	run := func(purpose string, req worker.ExecRequest) error {
+	run := func(purpose string, req runtime.ExecRequest) error {
 		return j.runCommand(ctx, box.Container(), task.Spec, purpose, req)
 	}
 	if dump != nil {
-		if err := run("restore", worker.ExecRequest{Command: part.Policy.Restore, Stdin: dump}); err != nil {
+		if err := run("restore", runtime.ExecRequest{Command: part.Policy.Restore, Stdin: dump}); err != nil {
 			return err
 		}
 		if err := box.AwaitHealthy(ctx, readyTimeout); err != nil {
@@ -114,7 +115,7 @@ func (j *job) checkInSandbox(ctx context.Context, part workflow.Part, root strin
 		}
 	}
 	if command := part.CheckCommand(); len(command) > 0 {
-		return run("verify", worker.ExecRequest{Command: command, Timeout: checkTimeout})
+		return run("verify", runtime.ExecRequest{Command: command, Timeout: checkTimeout})
 	}
 	return nil
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/cluster/data/workflow"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -71,7 +71,7 @@ func (s *service) startBackup(ctx context.Context, r feature.Request, in api.Vol
 // recordVolumes records the host paths of a stack that would get their records only seconds after a deployment.
 func (s *service) recordVolumes(ctx context.Context, r feature.Request) error {
 	var items []state.Item
-	for _, vol := range reconcile.UnrecordedVolumes(s.View()) {
+	for _, vol := range volumes.Unrecorded(s.View()) {
 		if vol.Stack == r.Stack && vol.Kind == manifest.MountBind {
 			items = append(items, state.Item{state.Put(workflow.Key(vol), 0, vol)})
 		}

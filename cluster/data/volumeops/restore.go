@@ -21,7 +21,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/disk/volume"
 	"github.com/gitopsd/gitopsd/cluster/disk/writablemount"
 	"github.com/gitopsd/gitopsd/cluster/internal/durable"
-	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/team"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -250,7 +250,7 @@ func (j *job) load(ctx context.Context, part workflow.Part) error {
 	}
 	j.setProgress(0, part.Snapshot.Bytes)
 	run := func(ctx context.Context) error {
-		req := worker.ExecRequest{Command: part.Policy.Restore, Stdin: io.TeeReader(dump, j)}
+		req := runtime.ExecRequest{Command: part.Policy.Restore, Stdin: io.TeeReader(dump, j)}
 		return j.exec(ctx, part, "restore", req)
 	}
 	if part.InPlace { // an interruption could not be undone

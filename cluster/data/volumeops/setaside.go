@@ -56,7 +56,7 @@ func (d Directory) SetAsideStaged(ctx context.Context, c state.Copy) error {
 	return checkpointindex.Store(d.root).Move(d.Staged(), c)
 }
 
-// KeepVolume implements [worker.DataKeeper].
+// KeepVolume implements [taskrun.DataKeeper].
 func (k *keeper) KeepVolume(ctx context.Context, vol state.Volume) error {
 	if vol.Removing.ID == control.ReasonByOperator || !k.keepsDataOf(vol.Stack) {
 		return nil
@@ -103,7 +103,7 @@ func isDisposable(name string) bool {
 // startupTime is how long after its start a container is taken to write only what it would write again.
 const startupTime = 3 * time.Second
 
-// HasData implements [worker.DataKeeper].
+// HasData implements [taskrun.DataKeeper].
 func (k *keeper) HasData(ctx context.Context, dir string, started time.Time) bool {
 	dir, _ = filepath.EvalSymlinks(dir)
 	return dir != "" && errors.Is(writtenFiles(ctx, dir, func(f walkedFile) error {
@@ -114,7 +114,7 @@ func (k *keeper) HasData(ctx context.Context, dir string, started time.Time) boo
 	}), fs.ErrExist)
 }
 
-// KeepLayer implements [worker.DataKeeper].
+// KeepLayer implements [taskrun.DataKeeper].
 func (k *keeper) KeepLayer(ctx context.Context, task state.Task, container, dir string) error {
 	c := k.newCopy(state.CopyContainer, state.Volume{
 		Name: state.SlotKey(state.ServiceKey(task.Stack, container), task.Slot), Stack: task.Stack, Service: task.Service,

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/runtime"
 )
 
 // survey is what a walk over a volume finds.
@@ -33,7 +33,7 @@ func (f walkedFile) stat() *syscall.Stat_t { return f.Sys().(*syscall.Stat_t) }
 // what it cannot read, and returns the first such error. visit may return [fs.SkipDir] or [fs.SkipAll].
 func (p *place) walk(ctx context.Context, visit func(walkedFile) error) error {
 	at := p.outside(p.path)
-	parent, err := worker.OpenReal(path.Dir(at)) // a container may replace a directory with a link
+	parent, err := runtime.OpenReal(path.Dir(at)) // a container may replace a directory with a link
 	if err != nil {
 		return err
 	}

@@ -20,8 +20,9 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/disk/treepatch"
 	"github.com/gitopsd/gitopsd/cluster/disk/volume"
 	"github.com/gitopsd/gitopsd/cluster/network"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/migration"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 )
 
 // This file proves that restoring a failed task's checkpoints hides no write that anybody relies on. The evidence is in
@@ -177,7 +178,7 @@ func (w *watch) parts(withDatabases bool) []*draft {
 func (k *keeper) noteStart(task state.Task) {
 	spec := k.View().ServiceSpec(task.Spec)
 	note := func(o *observed) {
-		isMounted := func(d *draft) bool { return reconcile.MountsVolume(task, spec, d.Volume) }
+		isMounted := func(d *draft) bool { return volumes.MountsVolume(task, spec, d.Volume) }
 		if o.task.ID != task.ID && slices.ContainsFunc(o.drafts, isMounted) {
 			o.object(task.ID + " has used the data since")
 		}
@@ -190,14 +191,14 @@ func (k *keeper) noteStart(task state.Task) {
 	}
 }
 
-// NoteAccess implements [worker.DataKeeper].
+// NoteAccess implements [taskrun.DataKeeper].
 func (k *keeper) NoteAccess(task string) {
 	for _, o := range k.observedAs(task) {
 		o.object("an operator or a backup has worked in " + task)
 	}
 }
 
-// AfterStop implements [worker.DataKeeper].
+// AfterStop implements [taskrun.DataKeeper].
 func (k *keeper) AfterStop(task string) {
 	k.requests.Delete(task)
 	for _, o := range k.observedAs(task) {
@@ -295,7 +296,7 @@ func (j *job) checkContact(ctx context.Context, w *watch, withDatabases bool) er
 			if slices.ContainsFunc(db.drafts, func(d *draft) bool { return d.isUnlogged }) {
 				return errors.New("it has used its database " + db.task.Key() + ", whose unlogged tables a restore would empty")
 			}
-			if clients := reconcile.ForeignClients(j.View(), db.task.Key()); len(clients) > 0 { // since the checkpoint
+			if clients := migration.ForeignClients(j.View(), db.task.Key()); len(clients) > 0 { // since the checkpoint
 				return errors.New("it has used its database " + db.task.Key() + ", which " + clients[0] + " uses too")
 			}
 			if j.keeper.contactOf(&db.observed, hasStopped && withDatabases).Others || !hasStopped && j.keeper.hasIdleClient(db, w) {

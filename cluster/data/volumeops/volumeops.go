@@ -21,7 +21,8 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/data/restic"
 	"github.com/gitopsd/gitopsd/cluster/data/workflow"
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -170,7 +171,7 @@ func (s *service) step(ctx context.Context, l control.Leader, stacks []string) (
 		v, now := l.View(), l.Now()
 		items, wake := workflow.Step(v, now, s.ID, stacks)
 		next = nextStep{isDue: len(items) > 0, wake: wake}
-		return l.ProposePlan(ctx, &reconcile.Plan{Items: items}, v)
+		return l.ProposePlan(ctx, &plan.Plan{Items: items}, v)
 	})
 	if err != nil {
 		return nextStep{}, err
@@ -190,7 +191,7 @@ func (s *service) rollBackStacks(ctx context.Context, l control.Leader) error {
 		stack, _ := v.Stacks.Get(op.Stack)
 		_, err := s.Backend.Operate(ctx, api.Operation{
 			ID: "volume-" + id, Kind: api.OpRollback, Actor: op.Actor, Stack: op.Stack, Force: true,
-			Revision: reconcile.RevisionName(&stack.Value, *op.Rollback), Reason: "the data is being restored, by " + op.Actor,
+			Revision: deployment.RevisionName(&stack.Value, *op.Rollback), Reason: "the data is being restored, by " + op.Actor,
 		})
 		switch {
 		case op.IsRolledBack(l.View()):

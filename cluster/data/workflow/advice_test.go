@@ -7,7 +7,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/observe/alerting"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/operate"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -42,7 +42,7 @@ func TestOldVersionThatFailsAfterAnAbortIsAdvisedToRestore(t *testing.T) {
 		t.Errorf("the stored reason has a command: %s", stored)
 	}
 	w.crashingImage = "app:1"
-	w.apply(reconcile.Abort(w.view(), "shop", "app", state.Reason{ID: "rollout.aborted", Message: "aborted"}, w.now.Log))
+	w.apply(operate.Abort(w.view(), "shop", "app", state.Reason{ID: "rollout.aborted", Message: "aborted"}, w.now.Log))
 	w.run(0)
 	next := w.nextStep()
 	if w.expectText(next, "run `gitopsctl rollback shop --with-data`, which sets aside"); strings.Contains(next, "abort") {

@@ -10,8 +10,11 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/disk/hostpath"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/data"
+	"github.com/gitopsd/gitopsd/reconcile/images"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -143,7 +146,7 @@ func (p *Part) add(vol state.Volume, host string) {
 // its first slot.
 func (c *coverage) candidates(m member) (parts []Part) {
 	v, stack, rel, spec := c.v, m.stack, m.rel, m.spec
-	origin := reconcile.BackupOriginOf(v, stack, spec)
+	origin := volumes.BackupOriginOf(v, stack, spec)
 	if m.isWaiting {
 		origin.Revision = v.Services.Ref(m.key()).Value.Revision
 	}
@@ -152,8 +155,8 @@ func (c *coverage) candidates(m member) (parts []Part) {
 		if vol.Removing != nil || !c.selects(m, vol) || c.isSavedByOther(m, vol) {
 			continue
 		}
-		role := reconcile.RoleOf(v, vol)
-		if role == reconcile.CopyRejected && !isGlobal(spec) {
+		role := data.RoleOf(v, vol)
+		if role == data.CopyRejected && !isGlobal(spec) {
 			continue
 		}
 		at := slices.IndexFunc(parts, func(p Part) bool {
@@ -173,7 +176,7 @@ func (c *coverage) candidates(m member) (parts []Part) {
 			at, parts = len(parts), append(parts, part)
 		}
 		parts[at].add(vol, rel.Stack.HostPathOf(vol.Kind, vol.Name))
-		if role == reconcile.CopySplit {
+		if role == data.CopySplit {
 			parts[at].separate(v, stack.Name)
 		}
 	}
@@ -204,7 +207,7 @@ func hostPathParts(v *state.View, origin state.BackupOrigin, stack *manifest.Sta
 	for _, e := range v.Volumes.All() {
 		vol := e.Value
 		isUsed := nodes[vol.Node] || (len(nodes) == 0 && vol.Stack == stack.Name && !vol.Orphan)
-		if !isUsed || !reconcile.IsInBackupPolicy(stack.Name, spec, vol) || reconcile.IsPortable(stack, vol) {
+		if !isUsed || !volumes.IsInBackupPolicy(stack.Name, spec, vol) || volumes.IsPortable(stack, vol) {
 			continue
 		}
 		if len(parts) == 0 || parts[len(parts)-1].Node != vol.Node {
@@ -251,7 +254,7 @@ func describeOmissions(v *state.View, name string, part Part) string {
 	for _, n := range c.leftOutNotices(m) {
 		texts = append(texts, n.Reason.Message, n.Action)
 	}
-	if paths := reconcile.OmittedFromBackup(v, &rel.Stack, spec, explained); len(paths) > 0 {
+	if paths := volumes.OmittedFromBackup(v, &rel.Stack, spec, explained); len(paths) > 0 {
 		texts = append(texts, "left out of the backup of "+part.Service+": "+state.ListSome(paths),
 			"back that up separately, and list it under backup.exclude")
 	}
@@ -268,7 +271,7 @@ func relocate(v *state.View, parts []Part) {
 		for node := range v.Nodes.All() {
 			first := p.Volumes[0]
 			e, _ := v.Volumes.Get(state.VolumeKey(node, first.Kind, first.Name))
-			if e.Value.Stack == first.Stack && reconcile.RoleOf(v, e.Value) != reconcile.CopyRejected {
+			if e.Value.Stack == first.Stack && data.RoleOf(v, e.Value) != data.CopyRejected {
 				p.Node = node
 			}
 		}
@@ -293,7 +296,7 @@ func (p Part) ReadyTask(v *state.View, stack string) *state.Task {
 
 // CreateBackups queues the backups of parts, and then those of the cluster state, which the leader takes. Replicas stop
 // one at a time, and services with the default policy together. base supplies the ID prefix, stack and trigger.
-func CreateBackups(base Operation, parts []Part, leader string, now reconcile.Now) (item state.Item) {
+func CreateBackups(base Operation, parts []Part, leader string, now plan.Now) (item state.Item) {
 	var groups [][]Part
 	for _, p := range parts {
 		if at := slices.IndexFunc(groups, p.joins); at >= 0 {
@@ -422,7 +425,7 @@ func isScaledAway(v *state.View, key string, spec *manifest.Service, part Part) 
 }
 
 // next returns the first tick after a time, or zero if there is none.
-func (h history) next(now reconcile.Now, after time.Time) time.Time {
+func (h history) next(now plan.Now, after time.Time) time.Time {
 	if h.Cron == "" || now.Calendar == nil || after.IsZero() {
 		return time.Time{}
 	}
@@ -431,7 +434,7 @@ func (h history) next(now reconcile.Now, after time.Time) time.Time {
 
 func (p *planner) startBeforeUpdate(name string) {
 	stack, _ := applied(p.v, name)
-	gate, awaited := reconcile.AwaitedGate(p.v, *stack)
+	gate, awaited := volumes.AwaitedGate(p.v, *stack)
 	isSame := func(op *Operation) bool { return !op.IsDecided() || op.Gate.Started.Equal(gate.Started) }
 	if !awaited || !p.mayRetry(p.latest(name, Update, isSame)) {
 		return
@@ -439,7 +442,7 @@ func (p *planner) startBeforeUpdate(name string) {
 	op := p.newBackup(name, Update, name)
 	op.Parts = slices.DeleteFunc(PartsOf(p.v, name), func(part Part) bool { return !part.Policy.BeforeUpdate })
 	if len(op.Parts) == 0 || p.isUpdatedByRestore(name) || p.v.IsEjected(name) {
-		p.items = append(p.items, reconcile.OpenUpdateGate(p.v, name, gate, p.now.Log))
+		p.items = append(p.items, images.OpenUpdateGate(p.v, name, gate, p.now.Log))
 		return
 	}
 	op.Gate, op.Images = &gate, map[string]string{}
@@ -486,7 +489,7 @@ func (p *planner) recordBackup(op *Operation) (item state.Item) {
 		}
 	}
 	if op.Gate != nil && op.Error == "" {
-		item = append(item, reconcile.OpenUpdateGate(p.v, op.Stack, *op.Gate, p.now.Log)...)
+		item = append(item, images.OpenUpdateGate(p.v, op.Stack, *op.Gate, p.now.Log)...)
 		item = append(item, points.Set(op.Stack+"/"+op.ID, *op))
 		if older := sorted(p.v, points, op.Stack+"/"); len(older) > state.KeepHistory {
 			if older[0].Value.ID == neededPoint(p.v, op.Stack).ID {
@@ -556,7 +559,7 @@ func (h *history) enterRepository(name string) {
 func (h history) currentResult(p Part, rejected []string) api.BackupResult {
 	result, saved := h.resultIn(p.Policy.Repository, p.Replica), h.Saved[p.Replica]
 	isCurrent := func(vol state.Volume) bool {
-		isSame := func(o state.Volume) bool { return Contains(vol, o) }
+		isSame := func(o state.Volume) bool { return volumes.ContainsVolume(vol, o) }
 		return slices.ContainsFunc(p.Volumes, isSame) && (vol.Node == p.Node || !slices.Contains(rejected, vol.Node))
 	}
 	if len(saved)+len(rejected) > 0 && !slices.ContainsFunc(saved, isCurrent) {
@@ -569,7 +572,7 @@ func (p *planner) recordFinalSnapshot(op *Operation) state.Item {
 	key := Key(op.Parts[0].Volumes[0])
 	vol, _ := p.v.Volumes.Get(key)
 	request, requested := state.FinalSnapshots.Get(p.v, key)
-	if !requested || vol.Value.Removing == nil || reconcile.IsVolumeUsed(p.v, vol.Value) { // a revert keeps it
+	if !requested || vol.Value.Removing == nil || volumes.IsUsed(p.v, vol.Value) { // a revert keeps it
 		return nil
 	}
 	if op.Error == "" {

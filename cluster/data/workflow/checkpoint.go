@@ -7,9 +7,11 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/disk/hostpath"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/data"
+	"github.com/gitopsd/gitopsd/reconcile/migration"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -82,7 +84,7 @@ func hasNeverWorked(v *state.View, svc *state.Service) bool {
 func hasCheckpoints(v *state.View, stack *state.Stack, spec *manifest.Service) bool {
 	_, isPreview := state.ParentSource(stack.Source)
 	return v.Format >= state.CopiesFormat && !isPreview && !spec.SkipsCheckpoints && spec.Schedule == nil &&
-		!reconcile.IsPlainProxy(spec)
+		!migration.IsPlainProxy(spec)
 }
 
 func stableRelease(v *state.View, stack *state.Stack) *state.Release {
@@ -94,7 +96,7 @@ func stableRelease(v *state.View, stack *state.Stack) *state.Release {
 func predecessorOf(v *state.View, t state.Task) (last *state.Task) {
 	for _, e := range v.TasksIn(state.SlotKey(t.Key(), t.Slot)) {
 		isLater := e.Value.Gen < t.Gen && (last == nil || e.Value.Gen > last.Gen)
-		if isLater && reconcile.HasStarted(v, e.Value) {
+		if isLater && migration.HasStarted(v, e.Value) {
 			last = &e.Value
 		}
 	}
@@ -128,7 +130,7 @@ func CheckpointTargets(v *state.View, request api.CheckpointRequest) (targets []
 	isInterim := request.IsInterim || downgradeTo(v, t.Stack, spec) != nil
 	isUpdatedDatabase := func(key string) bool { return isSharedDatabase(v, key) && isBeingUpdated(v, key) }
 	for _, target := range targetsOf(v, t.Stack, spec) {
-		isOwn := target.Volume.Node == t.Node && reconcile.MountsVolume(t, spec, target.Volume)
+		isOwn := target.Volume.Node == t.Node && volumes.MountsVolume(t, spec, target.Volume)
 		takesItsOwn := target.Skipped == skippedShared && slices.ContainsFunc(target.Writers, isUpdatedDatabase)
 		if !isOwn && !target.IsIndirect || takesItsOwn && target.IsIndirect {
 			continue
@@ -151,7 +153,7 @@ func CheckpointTargets(v *state.View, request api.CheckpointRequest) (targets []
 // They are newer if the service has left the deployed ones before it left them.
 func downgradeTo(v *state.View, stack string, spec *manifest.Service) *state.Copy {
 	svc, _ := v.Services.Get(state.ServiceKey(stack, spec.Name))
-	next := reconcile.CheckpointLeftBy(v, stack, spec)
+	next := migration.CheckpointLeftBy(v, stack, spec)
 	deployed := imagesOf(v.ServiceSpec(svc.Value.Stable))
 	wasLeftEarlier := func(c state.Copy) bool {
 		return c.Kind == state.CopyCheckpoint && !c.IsInterim && c.Images[spec.Name] == deployed && c.Created.Before(next.Created)
@@ -163,7 +165,7 @@ func downgradeTo(v *state.View, stack string, spec *manifest.Service) *state.Cop
 }
 
 func isSharedDatabase(v *state.View, key string) bool {
-	return len(reconcile.ForeignClients(v, key)) > 0
+	return len(migration.ForeignClients(v, key)) > 0
 }
 
 // isBeingUpdated reports whether a service has yet to finish its rollout to the applied release.
@@ -184,7 +186,7 @@ func lastImages(v *state.View, name string, writers []string) map[string]string 
 		if m.spec.Job() {
 			hash = stableRelease(v, m.stack).Services[m.spec.Name]
 		}
-		if hash != "" && (isWriter(m.key()) || slices.ContainsFunc(reconcile.DatabasesOf(v, name, m.spec), isWriter)) {
+		if hash != "" && (isWriter(m.key()) || slices.ContainsFunc(migration.DatabasesOf(v, name, m.spec), isWriter)) {
 			images[m.spec.Name] = imagesOf(v.ServiceSpec(hash))
 		}
 	}
@@ -195,7 +197,7 @@ func lastImages(v *state.View, name string, writers []string) map[string]string 
 func targetsOf(v *state.View, name string, spec *manifest.Service) (targets []CheckpointTarget) {
 	stack, rel := applied(v, name)
 	members := []member{{stack: stack, rel: rel, spec: spec}}
-	databases := reconcile.DatabasesOf(v, name, spec)
+	databases := migration.DatabasesOf(v, name, spec)
 	for _, m := range membersOf(v, name) {
 		if slices.Contains(databases, m.key()) {
 			members = append(members, m)
@@ -211,7 +213,9 @@ func targetsOf(v *state.View, name string, spec *manifest.Service) (targets []Ch
 			}
 		}
 		for _, vol := range written {
-			isOuter := func(o state.Volume) bool { return o.Node == vol.Node && Contains(o, vol) && !Contains(vol, o) }
+			isOuter := func(o state.Volume) bool {
+				return o.Node == vol.Node && volumes.ContainsVolume(o, vol) && !volumes.ContainsVolume(vol, o)
+			}
 			isListed := func(t CheckpointTarget) bool { return Key(t.Volume) == Key(vol) }
 			if !slices.ContainsFunc(written, isOuter) && !slices.ContainsFunc(targets, isListed) {
 				target := c.targetOf(m, vol)
@@ -267,7 +271,7 @@ func (c *coverage) targetOf(m member, vol state.Volume) CheckpointTarget {
 		t.Skipped = "is in /tmp"
 	case host != "" && hostpath.IsUnsaved(host):
 		t.Skipped = state.SkippedSystemPath
-	case host == "" && !reconcile.IsPortable(&m.rel.Stack, vol):
+	case host == "" && !volumes.IsPortable(&m.rel.Stack, vol):
 		t.Skipped = "is provided by a volume driver"
 	case hasForeignWriter:
 		t.Skipped = "is also written by another stack"
@@ -281,10 +285,10 @@ func (c *coverage) targetOf(m member, vol state.Volume) CheckpointTarget {
 func (m member) mayWrite(v *state.View, vol state.Volume, host string) bool {
 	host = realPath(v, vol.Node, host)
 	for container, mount := range mountsOf(m.spec) {
-		own := state.Volume{Kind: mount.VolumeKind(), Name: reconcile.VolumeName(m.stack.Name, container, vol.Slot, mount)}
+		own := state.Volume{Kind: mount.VolumeKind(), Name: data.VolumeName(m.stack.Name, container, vol.Slot, mount)}
 		path := realPath(v, vol.Node, m.rel.Stack.HostPathOf(mount.Kind, mount.Source))
 		isOnPath := host != "" && path != "" && (manifest.IsWithin(path, host) || manifest.IsWithin(host, path))
-		if !mount.ReadOnly && (isOnPath || Contains(own, vol) || Contains(vol, own)) {
+		if !mount.ReadOnly && (isOnPath || volumes.ContainsVolume(own, vol) || volumes.ContainsVolume(vol, own)) {
 			return true
 		}
 	}

@@ -5,13 +5,14 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 )
 
 // This file connects the operations with the conflict table.
 
 func init() {
-	reconcile.DeclareClaims(claims)
-	reconcile.DeclareSnapshots(string(histories), hasSnapshot)
+	volumes.DeclareClaims(claims)
+	volumes.DeclareSnapshots(string(histories), hasSnapshot)
 	reconcile.DeclareRollbackPlanner(describeRollback)
 }
 
@@ -27,18 +28,18 @@ func hasSnapshot(v *state.View, service string) bool {
 }
 
 // actions has no verification, because that reads only snapshots.
-var actions = map[Kind]reconcile.VolumeAction{
-	Backup: reconcile.VolumeBackup, Restore: reconcile.VolumeRestore, Move: reconcile.VolumeMove,
+var actions = map[Kind]volumes.VolumeAction{
+	Backup: volumes.VolumeBackup, Restore: volumes.VolumeRestore, Move: volumes.VolumeMove,
 }
 
 // claims returns a claim for each operation that has begun and is undecided, except on its lost nodes.
-func claims(v *state.View) (all []reconcile.Claim) {
+func claims(v *state.View) (all []volumes.Claim) {
 	for id, e := range Operations.All(v) {
 		op := &e.Value
 		if actions[op.Kind] == "" || op.Phase == Queued || op.IsDecided() {
 			continue
 		}
-		c := reconcile.Claim{Action: actions[op.Kind], ID: id}
+		c := volumes.Claim{Action: actions[op.Kind], ID: id}
 		for _, node := range op.Nodes() {
 			if r, _ := op.ReportOf(v, node); op.isUndoing() && r.Error != "" {
 				c.IsStuck = true
@@ -62,6 +63,6 @@ func (op *Operation) copies() []state.Volume {
 }
 
 // conflict returns the claim that a queued operation waits for, or nil.
-func (op *Operation) conflict(v *state.View) *reconcile.Claim {
-	return reconcile.FindConflict(v, actions[op.Kind], op.ID, append(op.copies(), op.Lost...)...)
+func (op *Operation) conflict(v *state.View) *volumes.Claim {
+	return volumes.FindConflict(v, actions[op.Kind], op.ID, append(op.copies(), op.Lost...)...)
 }

@@ -66,7 +66,7 @@ func (c *coverage) doubtContent(stack string, part Part, vol state.Volume, now t
 	if saved.Filled.ID != "" && !saved.Emptied.IsZero() && now.Sub(saved.Emptied) < emptiedTime {
 		why := state.Reason{ID: ReasonSuspect, Message: fmt.Sprintf("%s had %s, and was empty at its last backup",
 			vol.Name, formatSize(saved.Filled.Bytes))}
-		return why.Advise("if that is a loss, run `gitopsctl volume restore %s %.8s`", state.ShellWord(Key(vol)), saved.Filled.ID)
+		return why.Advise("if that is a loss, run `gitopsctl volume restore %s %.8s`", manifest.ShellWord(Key(vol)), saved.Filled.ID)
 	}
 	if len(saved.Gaps) == 0 {
 		return state.Reason{}

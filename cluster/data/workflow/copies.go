@@ -10,9 +10,11 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/disk/volumeid"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/migration"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -139,7 +141,7 @@ func PlanCopyRestore(v *state.View, selected []state.Copy) (op Operation, record
 		switch {
 		case v.Volumes.Has(Key(vol)):
 		case elsewhere != "":
-			return op, nil, api.Conflictf("the copy is on %s, in %s; run `gitopsctl volume move %s %[1]s` first", node, c.Path, state.ShellWord(elsewhere))
+			return op, nil, api.Conflictf("the copy is on %s, in %s; run `gitopsctl volume move %s %[1]s` first", node, c.Path, manifest.ShellWord(elsewhere))
 		case c.Kind != state.CopyPruned:
 			return op, nil, api.Conflictf("volume %s no longer exists; deploy the service that uses it, or take the files "+
 				"from %s on %s", vol.Name, c.Path, node)
@@ -162,12 +164,12 @@ func lastBump(v *state.View, stack *state.Stack) (state.Outcome, bool) {
 	if at < 0 || slices.ContainsFunc(sorted(v, points, stack.Name+"/"), isLater) {
 		return state.Outcome{}, false
 	}
-	return reconcile.DeployedBefore(v, &all[at])
+	return migration.DeployedBefore(v, &all[at])
 }
 
 // rollbackCommandFor returns the command that restores a checkpoint, or "" if that would refuse.
 func rollbackCommandFor(v *state.View, c *state.Copy) string {
-	o, found := reconcile.DeployedBefore(v, c)
+	o, found := migration.DeployedBefore(v, c)
 	if !found {
 		if len(LackingParts(v, c.ID)) > 0 {
 			return ""
@@ -175,7 +177,7 @@ func rollbackCommandFor(v *state.View, c *state.Copy) string {
 		return "gitopsctl volume recover " + c.ID
 	}
 	stack, _ := applied(v, c.Stack)
-	name := reconcile.RevisionName(stack, state.Applied{Revision: o.Revision, Release: o.Release})
+	name := deployment.RevisionName(stack, state.Applied{Revision: o.Revision, Release: o.Release})
 	if _, plan, err := planRollback(v, c.Stack, name); err != nil || len(plan.Lacks) > 0 {
 		return ""
 	}
@@ -234,7 +236,7 @@ func hasSameImages(some, all map[string]string) bool {
 // withCopies replaces snapshots by copies, which have the later writes. A snapshot stays if it has more volumes.
 func withCopies(v *state.View, snapshots []Part, copies []state.Copy) []Part {
 	lacksCopy := func(vol state.Volume) bool {
-		return !slices.ContainsFunc(copies, func(c state.Copy) bool { return c.Volume.Node == vol.Node && Contains(c.Volume, vol) })
+		return !slices.ContainsFunc(copies, func(c state.Copy) bool { return c.Volume.Node == vol.Node && volumes.ContainsVolume(c.Volume, vol) })
 	}
 	parts := slices.DeleteFunc(slices.Clone(snapshots), func(p Part) bool {
 		return !slices.ContainsFunc(p.Volumes, lacksCopy)
@@ -271,7 +273,7 @@ func WarnOfNewerData(v *state.View, stack string, to state.Applied) string {
 	current := targetImages(v, stack)
 	for _, name := range rel.Value.Names() {
 		spec := v.ServiceSpec(rel.Value.Services[name])
-		if c := reconcile.CheckpointLeftBy(v, stack, spec); c != nil && current[name] != imagesOf(spec) {
+		if c := migration.CheckpointLeftBy(v, stack, spec); c != nil && current[name] != imagesOf(spec) {
 			warning := "; " + name + " keeps the data that its newer image has used"
 			if command := rollbackCommandFor(v, c); command != "" {
 				warning += "; only if it fails on that, run `" + command + "`, which sets aside the writes since the update"

@@ -10,8 +10,10 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/disk/hostpath"
 	"github.com/gitopsd/gitopsd/cluster/disk/volumeid"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/data"
+	"github.com/gitopsd/gitopsd/reconcile/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -73,7 +75,7 @@ func mountsOf(spec *manifest.Service) iter.Seq2[string, manifest.Mount] {
 func (m member) writableTargets(vol state.Volume) (targets []string) {
 	for container, mount := range mountsOf(m.spec) {
 		isWritable := mount.VolumeKind() == vol.Kind && !mount.ReadOnly
-		if isWritable && reconcile.VolumeName(m.stack.Name, container, vol.Slot, mount) == vol.Name {
+		if isWritable && data.VolumeName(m.stack.Name, container, vol.Slot, mount) == vol.Name {
 			targets = append(targets, mount.Target)
 		}
 	}
@@ -86,13 +88,13 @@ func (m member) writes(vol state.Volume) bool { return len(m.writableTargets(vol
 func (m member) mountsUnexcluded(vol state.Volume) bool {
 	byPath := *m.spec
 	byPath.Backup = &manifest.Backup{Exclude: m.spec.Backup.Exclude}
-	return reconcile.IsInBackupPolicy(m.stack.Name, &byPath, vol)
+	return volumes.IsInBackupPolicy(m.stack.Name, &byPath, vol)
 }
 
 // includes reports whether the policy of the service lists a mount of a volume, which may be a read-only host path.
 func (m member) includes(vol state.Volume) bool {
 	for container, mount := range mountsOf(m.spec) {
-		isMounted := mount.VolumeKind() == vol.Kind && reconcile.VolumeName(m.stack.Name, container, vol.Slot, mount) == vol.Name
+		isMounted := mount.VolumeKind() == vol.Kind && data.VolumeName(m.stack.Name, container, vol.Slot, mount) == vol.Name
 		if isMounted && slices.Contains(m.spec.Backup.Include, mount.Target) {
 			return true
 		}
@@ -147,21 +149,21 @@ func (c *coverage) writersOf(vol state.Volume) []member {
 // Unrelated services may have the same path or name on other nodes.
 func (c *coverage) usesCopy(m member, vol state.Volume) bool {
 	if vol.Kind == manifest.MountBind && isGlobal(m.spec) {
-		return reconcile.CheckConstraints(c.v, m.spec, vol.Node) == ""
+		return nodes.CheckConstraints(c.v, m.spec, vol.Node) == ""
 	}
 	isNamed := vol.Kind == manifest.MountBind || vol.Kind == manifest.MountVolume
-	return !isNamed || reconcile.UsesCopy(c.v, m.stack.Name, m.spec, vol)
+	return !isNamed || data.UsesCopy(c.v, m.stack.Name, m.spec, vol)
 }
 
 // selects reports whether the policy of a service asks for a volume, whatever its size.
 func (c *coverage) selects(m member, vol state.Volume) bool {
-	if !reconcile.IsInBackupPolicy(m.stack.Name, m.spec, vol) || !m.isMeantFor(c.v, vol.Node) {
+	if !volumes.IsInBackupPolicy(m.stack.Name, m.spec, vol) || !m.isMeantFor(c.v, vol.Node) {
 		return false
 	}
 	policy := m.spec.Backup
 	host := m.rel.Stack.HostPathOf(vol.Kind, vol.Name)
 	if host == "" {
-		isBackedUp := reconcile.IsBackedUp(&m.rel.Stack, m.spec, vol) && c.usesCopy(m, vol)
+		isBackedUp := volumes.IsBackedUp(&m.rel.Stack, m.spec, vol) && c.usesCopy(m, vol)
 		return isBackedUp && (!policy.Default || c.answersFor(m, vol))
 	}
 	isRequested := m.includes(vol) || policy.MaxSize > 0 && !hostpath.IsUnsaved(host)
@@ -253,7 +255,7 @@ func (c *coverage) declaredGaps(stack string, part Part, vol state.Volume) (gaps
 	// A data directory in the same snapshot is saved although its parent excludes it.
 	gaps = slices.DeleteFunc(gaps, func(gap string) bool {
 		return vol.Kind != manifest.MountBind && slices.ContainsFunc(part.Volumes, func(o state.Volume) bool {
-			return Contains(vol, o) && manifest.IsWithin(o.Name, path.Join(vol.Name, gap))
+			return volumes.ContainsVolume(vol, o) && manifest.IsWithin(o.Name, path.Join(vol.Name, gap))
 		})
 	})
 	if host := part.HostPaths[vol.Name]; host != "" {
@@ -303,7 +305,7 @@ func (m member) exclusionsIn(vol state.Volume) (paths []string) {
 					innermost = mount
 				}
 			}
-			name := reconcile.VolumeName(m.stack.Name, container.Name, vol.Slot, innermost)
+			name := data.VolumeName(m.stack.Name, container.Name, vol.Slot, innermost)
 			rel, isInside := hostpath.Inside(excluded, innermost.Target)
 			if isInside && innermost.Kind == vol.Kind && name == vol.Name {
 				paths = append(paths, path.Join(innermost.Subpath, rel))
@@ -339,7 +341,7 @@ func (p *Part) leaveOut(vol state.Volume, paths []string) {
 }
 
 func (p Part) has(vol state.Volume) bool {
-	return p.Node == vol.Node && slices.ContainsFunc(p.Volumes, func(o state.Volume) bool { return Contains(o, vol) })
+	return p.Node == vol.Node && slices.ContainsFunc(p.Volumes, func(o state.Volume) bool { return volumes.ContainsVolume(o, vol) })
 }
 
 // hostPathUsers returns the keys of the services that must stop for an operation on a host path of a part: those that
@@ -413,7 +415,7 @@ func unstoppedWriters(v *state.View, op *Operation, part Part) (keys []string) {
 func isOnOtherMachine(v *state.View, service, node string) bool {
 	svc, _ := v.Services.Get(service)
 	spec := v.ServiceSpec(svc.Value.Target)
-	if !reconcile.MeetsConstraints(v, spec, node) {
+	if !nodes.NewCache(v).MeetsConstraints(spec, node) {
 		return isLeaving(v, service, node) || isGlobal(spec)
 	}
 	last, isKnown := state.Residences.Get(v, service)

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -62,7 +62,7 @@ func TestLargeDirectoryIsLeftOutUntilIncluded(t *testing.T) {
 		t.Helper()
 		w.sizes = map[string]Size{"n1/bind/srv/media": {Bytes: bytes}}
 		w.run(24 * time.Hour)
-		w.expect(trace, reconcile.Healthy)
+		w.expect(trace, status.Healthy)
 		w.expectNotice(notice)
 	}
 	night(1001, "measuring snapshotting", ReasonLeftOut)
@@ -113,7 +113,7 @@ func TestStacksThatShareAHostPathRecoverInAnyOrder(t *testing.T) {
 			}
 		}
 		for _, stack := range order {
-			if st, _ := reconcile.StatusOf(w.view(), stack); st.Health != reconcile.Healthy {
+			if st, _ := status.OfStack(w.view(), stack); st.Health != status.Healthy {
 				t.Errorf("%v: %s is %s: %v", order, stack, st.Health, st.Reasons)
 			}
 		}

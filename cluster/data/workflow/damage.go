@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -105,7 +105,7 @@ func (p *planner) followDamages() {
 		removal := damages.Delete(name, e.Version)
 		switch {
 		case p.changes(damages.Key(name)):
-		case !isBackedUp && (!isOnRecord || !reconcile.IsVolumeUsed(p.v, vol.Value)):
+		case !isBackedUp && (!isOnRecord || !volumes.IsUsed(p.v, vol.Value)):
 			p.items = append(p.items, state.Item{removal})
 		case next.name() != name:
 			p.items = append(p.items, state.Item{removal, damages.Set(next.name(), next)})

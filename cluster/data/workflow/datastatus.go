@@ -7,8 +7,10 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/disk/hostpath"
 	"github.com/gitopsd/gitopsd/cluster/disk/volumeid"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/data"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -42,7 +44,7 @@ func DataItems(v *state.View, matches func(stack string) bool) (items []DataItem
 			item = c.uncoveredItem(e.Value, matches)
 		}
 		isGone := e.Value.Kind == manifest.MountBind && (volumeid.IsMissing(v, e.Value) || !v.Nodes.Has(e.Value.Node))
-		if e.Value.Kind == manifest.VolumeSuperseded || isGone && !reconcile.IsVolumeUsed(v, e.Value) { // as after a move
+		if e.Value.Kind == manifest.VolumeSuperseded || isGone && !volumes.IsUsed(v, e.Value) { // as after a move
 			continue
 		}
 		if matches(item.Stack) && !e.Value.Unwritten {
@@ -57,7 +59,7 @@ func (c *coverage) uncoveredItem(vol state.Volume, matches func(stack string) bo
 	item := DataItem{Stack: vol.Stack, Volume: vol, Part: Part{Node: vol.Node}}
 	item.Part.DataRoot = rel.Stack.DataRoot
 	item.Part.add(vol, HostPathOf(c.v, vol))
-	item.Part.InPlace = len(item.Part.HostPaths) == 0 && !reconcile.IsPortable(&rel.Stack, vol)
+	item.Part.InPlace = len(item.Part.HostPaths) == 0 && !volumes.IsPortable(&rel.Stack, vol)
 	for _, m := range c.writersOf(vol) {
 		if matches(m.stack.Name) {
 			item.Stack = m.stack.Name
@@ -70,7 +72,7 @@ func (c *coverage) uncoveredItem(vol state.Volume, matches func(stack string) bo
 }
 
 // DataStatuses describes items. measured has their current sizes by volume key, as far as those are known.
-func DataStatuses(v *state.View, now reconcile.Now, items []DataItem, measured map[string]Size) (all []api.DataStatus) {
+func DataStatuses(v *state.View, now plan.Now, items []DataItem, measured map[string]Size) (all []api.DataStatus) {
 	c := &coverage{v: v}
 	for _, item := range items {
 		vol := item.Volume
@@ -93,7 +95,7 @@ func DataStatuses(v *state.View, now reconcile.Now, items []DataItem, measured m
 			row.LeftOut = slices.Concat(item.Part.LeftOut[vol.Name], size.Mounts, size.Repositories)
 			c.describeBackup(&row, now, item, size)
 		}
-		if volumeid.IsMissing(v, vol) && reconcile.IsVolumeUsed(v, vol) {
+		if volumeid.IsMissing(v, vol) && volumes.IsUsed(v, vol) {
 			row.State, row.Detail = api.DataAtRisk, "the data is missing; see `gitopsctl status`"
 		}
 		all = append(all, row)
@@ -101,13 +103,13 @@ func DataStatuses(v *state.View, now reconcile.Now, items []DataItem, measured m
 	return all
 }
 
-func (c *coverage) describeBackup(row *api.DataStatus, now reconcile.Now, item DataItem, size sizeRecord) {
+func (c *coverage) describeBackup(row *api.DataStatus, now plan.Now, item DataItem, size sizeRecord) {
 	part := item.Part
 	key := state.ServiceKey(item.Stack, part.Service)
 	e, _ := histories.Get(c.v, key)
-	result := e.Value.currentResult(part, reconcile.RejectedNodes(c.v, part.Volumes))
+	result := e.Value.currentResult(part, volumes.RejectedNodes(c.v, part.Volumes))
 	saved := e.Value.Saved[part.Replica]
-	isSaved := len(saved) == 0 || slices.ContainsFunc(saved, func(o state.Volume) bool { return Contains(o, item.Volume) })
+	isSaved := len(saved) == 0 || slices.ContainsFunc(saved, func(o state.Volume) bool { return volumes.ContainsVolume(o, item.Volume) })
 	isLost := isAbsent(c.v, part.Policy.Repository, result.Snapshot)
 	if isSaved && !isLost && result.Suspect == "" {
 		row.LastBackup = result.LastSuccess
@@ -148,7 +150,7 @@ func (c *coverage) describeBackup(row *api.DataStatus, now reconcile.Now, item D
 }
 
 // describeRisk says why a snapshot that exists may not be enough, or returns "".
-func (h *history) describeRisk(key string, part Part, result api.BackupResult, now reconcile.Now, gap, fix string) string {
+func (h *history) describeRisk(key string, part Part, result api.BackupResult, now plan.Now, gap, fix string) string {
 	switch {
 	case part.isJointDump() && part.InPlace:
 		return part.explainDumpOnly()
@@ -170,7 +172,7 @@ func (c *coverage) explainUncovered(item DataItem) (api.DataState, string) {
 	host := item.Part.HostPaths[vol.Name]
 	writers := c.writersOf(vol)
 	switch {
-	case !reconcile.IsVolumeUsed(c.v, vol):
+	case !volumes.IsUsed(c.v, vol):
 		return api.DataExcluded, "no service uses it"
 	case host != "" && hostpath.IsUnsaved(host):
 		return api.DataExcluded, "system path"
@@ -213,7 +215,7 @@ func (c *coverage) explainUncovered(item DataItem) (api.DataState, string) {
 func UntrackedData(v *state.View, stack string) (all []api.DataStatus) {
 	for _, m := range membersOf(v, stack) {
 		for container, mount := range mountsOf(m.spec) {
-			row := api.DataStatus{Name: reconcile.VolumeName(stack, container, 1, mount), Kind: mount.Kind, Stack: stack}
+			row := api.DataStatus{Name: data.VolumeName(stack, container, 1, mount), Kind: mount.Kind, Stack: stack}
 			isShared := m.rel.Stack.KindOfMount(mount) == manifest.DataShared
 			writable := manifest.Mount{Kind: mount.Kind, Source: mount.Source}
 			isHostData := mount.Kind == manifest.MountBind && writable.Local() && !hostpath.IsUnsaved(mount.Source)

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/team"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -67,7 +67,7 @@ func (m member) namesOf(vol state.Volume, host string) (names []string) {
 		return append(names, "/"+parts[2]) // it may be the image's
 	}
 	for container, mount := range mountsOf(m.spec) {
-		isMounted := mount.VolumeKind() == vol.Kind && reconcile.VolumeName(m.stack.Name, container, vol.Slot, mount) == vol.Name
+		isMounted := mount.VolumeKind() == vol.Kind && data.VolumeName(m.stack.Name, container, vol.Slot, mount) == vol.Name
 		if isMounted && mount.Subpath == "" && !slices.Contains(names, mount.Target) {
 			names = append(names, mount.Target)
 		}

@@ -8,7 +8,11 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/disk/volumeid"
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -16,7 +20,7 @@ import (
 
 // usersOf returns the keys of the services that use a volume or still have a task on it.
 func usersOf(v *state.View, vol state.Volume) []string {
-	services, tasks := reconcile.VolumeUsers(v, Key(vol))
+	services, tasks := volumes.Users(v, Key(vol))
 	for _, id := range tasks {
 		services = append(services, v.Tasks.Ref(id).Value.Key())
 	}
@@ -175,7 +179,7 @@ func syncHolds(v *state.View, op *Operation) (item state.Item) {
 func runningTasks(v *state.View, op *Operation) (tasks []state.Task) {
 	holds := holdsOf(v, op)
 	for _, stack := range state.Keys(holds) {
-		tasks = append(tasks, reconcile.UnstoppedTasks(v, stack, holds[stack])...)
+		tasks = append(tasks, deployment.UnstoppedTasks(v, stack, holds[stack])...)
 	}
 	// A lost node never confirms a stop. Its tasks matter only if the data is there.
 	return slices.DeleteFunc(tasks, func(t state.Task) bool {
@@ -203,7 +207,7 @@ func (op *Operation) AffectedServices(v *state.View, node string) []string {
 func runningUsers(v *state.View, op *Operation) []state.Task {
 	var users []string
 	for _, vol := range op.volumes() {
-		_, tasks := reconcile.VolumeUsers(v, Key(vol))
+		_, tasks := volumes.Users(v, Key(vol))
 		users = append(users, tasks...)
 	}
 	return slices.DeleteFunc(runningTasks(v, op), func(t state.Task) bool { return !slices.Contains(users, t.ID) })
@@ -228,7 +232,7 @@ func unlistedService(v *state.View, tasks []state.Task) string {
 }
 
 // checkStop returns why the operation must not stop its services, or "".
-func checkStop(v *state.View, op *Operation, now reconcile.Now) string {
+func checkStop(v *state.View, op *Operation, now plan.Now) string {
 	tasks := runningTasks(v, op)
 	if key := unlistedService(v, tasks); key != "" {
 		return key + " uses the data but is no longer in Git, so it could not start again; prune it first"
@@ -291,11 +295,11 @@ func unreadyServices(v *state.View, op *Operation) (starting, failed []string) {
 			failed = append(failed, key)
 			continue
 		}
-		status, _ := reconcile.StatusOf(v, stack)
-		for _, s := range status.Services {
+		st, _ := status.OfStack(v, stack)
+		for _, s := range st.Services {
 			switch {
-			case s.Name != name, s.Health == reconcile.Healthy, s.Health == reconcile.Suspended:
-			case s.Health == reconcile.Progressing:
+			case s.Name != name, s.Health == status.Healthy, s.Health == status.Suspended:
+			case s.Health == status.Progressing:
 				starting = append(starting, key)
 			default:
 				failed = append(failed, key)

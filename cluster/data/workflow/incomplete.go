@@ -4,8 +4,8 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -19,7 +19,7 @@ func (h history) incompleteness(p Part, result api.BackupResult) string {
 	saved := h.Saved[p.Replica]
 	var all, unsaved []string
 	for _, vol := range p.Outermost() {
-		isSaved := slices.ContainsFunc(saved, func(o state.Volume) bool { return Contains(o, vol) })
+		isSaved := slices.ContainsFunc(saved, func(o state.Volume) bool { return volumes.ContainsVolume(o, vol) })
 		isAssumed := len(saved) == 0 && !vol.Kind.IsWorkCopy() // releases that recorded none did not save work copies
 		if !isSaved && !isAssumed && !vol.Unwritten {
 			unsaved = append(unsaved, vol.Name)
@@ -67,7 +67,7 @@ func (p Part) isJointDump() bool {
 func (h history) incompleteNotices(c *coverage, m member) (notices []api.Notice) {
 	v, name, service := c.v, m.stack.Name, m.spec.Name
 	for _, p := range c.serviceParts(m) {
-		if why := h.incompleteness(p, h.currentResult(p, reconcile.RejectedNodes(v, p.Volumes))); why != "" {
+		if why := h.incompleteness(p, h.currentResult(p, volumes.RejectedNodes(v, p.Volumes))); why != "" {
 			notices = append(notices, api.Notice{Stack: name, Service: service, Reason: state.Reason{
 				ID: "backup.incomplete", Message: "the backup of " + state.ServiceKey(name, service) + " is incomplete: " + why,
 			}})

@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -88,7 +88,7 @@ func TestLastResultFollowsItsVolume(t *testing.T) {
 		if isOffered := strings.Contains(svc.Value.Reason.Message, "--node-lost"); isOffered != (want != "") {
 			t.Errorf("in %s, the reason is %v", repository, svc.Value.Reason)
 		}
-		if reconcile.HasSnapshot(w.view(), "shop/store") {
+		if volumes.HasSnapshot(w.view(), "shop/store") {
 			t.Error("a service without a policy has a snapshot")
 		}
 	}

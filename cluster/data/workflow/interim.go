@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/migration"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -77,7 +77,7 @@ func failingSince(v *state.View, stack *state.Stack, service string) (since time
 		entry, _ := v.Reports.Get(id)
 		report := &entry.Value
 		switch {
-		case e.Value.Spec != svc.Value.Stable || !reconcile.HasStarted(v, e.Value):
+		case e.Value.Spec != svc.Value.Stable || !migration.HasStarted(v, e.Value):
 		case report.Ready() && report.Reason.ID != converge.ReasonCrashLoop:
 			return time.Time{}
 		case since.IsZero() && (rollout.HasCrashed(report) || report.Health == state.HealthUnhealthy):

@@ -5,8 +5,10 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/data"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -49,14 +51,14 @@ func (c *coverage) isAskedFor(m member, vol state.Volume) bool {
 	if m.spec.Backup == nil {
 		return false
 	}
-	isDumped := m.spec.Backup.Consistency == manifest.ConsistencyDump && reconcile.IsInBackupPolicy(m.stack.Name, m.spec, vol)
+	isDumped := m.spec.Backup.Consistency == manifest.ConsistencyDump && volumes.IsInBackupPolicy(m.stack.Name, m.spec, vol)
 	return isDumped || c.selects(m, vol)
 }
 
 // usersAmong returns those of some services that use a volume, and whether any of them saves it.
 func (c *coverage) usersAmong(all []member, vol state.Volume) (users []member, isSaved bool) {
 	for _, m := range all {
-		if reconcile.UsesCopy(c.v, m.stack.Name, m.spec, vol) {
+		if data.UsesCopy(c.v, m.stack.Name, m.spec, vol) {
 			users = append(users, m)
 			isSaved = isSaved || c.isAskedFor(m, vol)
 		}
@@ -114,7 +116,7 @@ func (p *planner) trackLapses() {
 
 const lapseFix = "if that is a mistake, correct include, exclude or the backup policy; `gitopsctl volume status` says why"
 
-func lapseNotices(v *state.View, now reconcile.Now) (notices []api.Notice) {
+func lapseNotices(v *state.View, now plan.Now) (notices []api.Notice) {
 	byStack := map[string][]string{}
 	for key, e := range lapses.All(v) {
 		if vol, exists := v.Volumes.Get(key); exists && now.Log.Sub(e.Value.Since) < lapseTime {

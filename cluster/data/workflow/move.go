@@ -8,15 +8,17 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/disk/volumeid"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/data"
+	"github.com/gitopsd/gitopsd/reconcile/nodes"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// Contains reports whether inner is the same data as outer or lies inside it, regardless of the node.
-func Contains(outer, inner state.Volume) bool { return reconcile.ContainsVolume(outer, inner) }
-
-func overlaps(a, b state.Volume) bool { return Contains(a, b) || Contains(b, a) }
+func overlaps(a, b state.Volume) bool {
+	return volumes.ContainsVolume(a, b) || volumes.ContainsVolume(b, a)
+}
 
 // IsTracked reports whether a node has a record for any of a volume's data.
 func IsTracked(v *state.View, node string, vol state.Volume) bool {
@@ -31,8 +33,8 @@ func IsTracked(v *state.View, node string, vol state.Volume) bool {
 // Outermost returns the volumes of the part that no other of them contains.
 func (p Part) Outermost() (roots []state.Volume) {
 	for _, vol := range p.Volumes {
-		if !slices.ContainsFunc(roots, func(root state.Volume) bool { return Contains(root, vol) }) {
-			roots = append(slices.DeleteFunc(roots, func(root state.Volume) bool { return Contains(vol, root) }), vol)
+		if !slices.ContainsFunc(roots, func(root state.Volume) bool { return volumes.ContainsVolume(root, vol) }) {
+			roots = append(slices.DeleteFunc(roots, func(root state.Volume) bool { return volumes.ContainsVolume(vol, root) }), vol)
 		}
 	}
 	return roots
@@ -91,7 +93,7 @@ func groupBy(v *state.View, first state.Volume, tiedBy func(state.Volume) []stri
 
 // PlanMove returns the operation that moves a volume and its group. If to is empty, it picks the node
 // with the fewest volumes among those that fit. An error of kind Invalid means that it can never move.
-func PlanMove(v *state.View, now reconcile.Now, key, to string) (Operation, error) {
+func PlanMove(v *state.View, now plan.Now, key, to string) (Operation, error) {
 	e, ok := v.Volumes.Get(key)
 	if !ok {
 		return Operation{}, api.NotFoundf("volume", key, nil)
@@ -102,7 +104,7 @@ func PlanMove(v *state.View, now reconcile.Now, key, to string) (Operation, erro
 	op := Operation{Kind: Move, Trigger: Manual, Stack: e.Value.Stack}
 	for _, vol := range movingGroupOf(v, e.Value) {
 		_, rel := applied(v, vol.Stack)
-		if !reconcile.IsPortable(&rel.Stack, vol) || (vol.Orphan && !vol.Own) {
+		if !volumes.IsPortable(&rel.Stack, vol) || (vol.Orphan && !vol.Own) {
 			why := "gitopsd does not manage " + vol.Name + "; host paths move once their stack is listed or " +
 				"constrained for the new node, and driver options never do"
 			if HostPathOf(v, vol) != "" {
@@ -145,9 +147,9 @@ func (op *Operation) addManaged(v *state.View, vol state.Volume) {
 }
 
 // completeMove checks the volumes of a move, and chooses its destination. first is the one that was asked for.
-func completeMove(v *state.View, now reconcile.Now, op Operation, first state.Volume, to string) (Operation, error) {
+func completeMove(v *state.View, now plan.Now, op Operation, first state.Volume, to string) (Operation, error) {
 	for _, vol := range op.volumes() {
-		if role := reconcile.RoleOf(v, vol); role == reconcile.CopySplit || role == reconcile.CopyRejected {
+		if role := data.RoleOf(v, vol); role == data.CopySplit || role == data.CopyRejected {
 			return op, api.Invalidf("volume %s cannot move: %s has several copies, and this is not the chosen one; "+
 				"see `gitopsctl volume choose`", first.Name, vol.Name)
 		}
@@ -212,10 +214,10 @@ func checkDestination(v *state.View, op *Operation) string {
 	}
 	specs := op.specs(v)
 	for _, service := range state.Keys(specs) {
-		if !reconcile.IsNodeAllowed(v, service, op.To) {
+		if !nodes.IsNodeAllowed(v, service, op.To) {
 			return "the policy source does not let " + service + " use " + name
 		}
-		if why := reconcile.CheckConstraints(v, specs[service], op.To); why != "" && !isGlobal(specs[service]) {
+		if why := nodes.CheckConstraints(v, specs[service], op.To); why != "" && !isGlobal(specs[service]) {
 			return service + ": " + why
 		}
 	}
@@ -235,7 +237,7 @@ func reassignVolumes(v *state.View, op *Operation) (item state.Item) {
 		item = append(item, state.Delete[state.Volume](Key(vol), e.Version), state.Put(Key(arrived), 0, arrived))
 	}
 	item = append(item, markSuperseded(v, op)...)
-	return append(item, reconcile.AdmitCopies(v, op.volumes(), op.To)...)
+	return append(item, volumes.AdmitCopies(v, op.volumes(), op.To)...)
 }
 
 // commitMove returns the changes that make the copy authoritative, or why it must not be.
@@ -263,7 +265,7 @@ func commitMove(v *state.View, op *Operation) (state.Item, string) {
 	}
 	item, seen := append(reassignVolumes(v, op), expectData(v, arrived)...), map[string]bool{}
 	for _, vol := range moved {
-		_, tasks := reconcile.VolumeUsers(v, Key(vol))
+		_, tasks := volumes.Users(v, Key(vol))
 		for _, id := range tasks {
 			// A new restart policy would start a completed task again, on the old node.
 			if e, _ := v.Tasks.Get(id); !seen[id] && op.takesAlong(vol, e.Value.Key()) && !v.ServiceSpec(e.Value.Spec).Job() {
@@ -284,9 +286,9 @@ func (op *Operation) emptyVolumeHint(v *state.View) string {
 	}
 	for _, vol := range Group(op.volumes()).Outermost() {
 		_, hasData := volumeid.Get(v, vol)
-		if _, tasks := reconcile.VolumeUsers(v, Key(vol)); !hasData && len(tasks) == 0 {
+		if _, tasks := volumes.Users(v, Key(vol)); !hasData && len(tasks) == 0 {
 			return "; " + nodeName(v, vol.Node) + " has reported no data in " + vol.Name +
-				", and if it has none, run `gitopsctl volume forget " + state.ShellWord(Key(vol)) + " --force` instead"
+				", and if it has none, run `gitopsctl volume forget " + manifest.ShellWord(Key(vol)) + " --force` instead"
 		}
 	}
 	return ""

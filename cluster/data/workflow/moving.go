@@ -5,7 +5,8 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/data"
+	"github.com/gitopsd/gitopsd/reconcile/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -47,14 +48,14 @@ func awaitsMove(v *state.View, stack string, current, next *manifest.Service) bo
 	var leavesPaths, hasArrived bool
 	for _, e := range v.Volumes.All() {
 		vol := e.Value
-		if vol.Stack != stack && !reconcile.UsesCopy(v, stack, current, vol) {
+		if vol.Stack != stack && !data.UsesCopy(v, stack, current, vol) {
 			continue
 		}
 		switch {
-		case reconcile.MeetsConstraints(v, next, vol.Node):
-			hasArrived = hasArrived || !vol.Orphan && !reconcile.MeetsConstraints(v, current, vol.Node)
-		case !reconcile.UsesCopy(v, stack, current, vol) || reconcile.RoleOf(v, vol) == reconcile.CopyRejected:
-		case reconcile.StaysBehind(v, stack, vol) || isMountedReadOnly(v, vol):
+		case nodes.NewCache(v).MeetsConstraints(next, vol.Node):
+			hasArrived = hasArrived || !vol.Orphan && !nodes.NewCache(v).MeetsConstraints(current, vol.Node)
+		case !data.UsesCopy(v, stack, current, vol) || data.RoleOf(v, vol) == data.CopyRejected:
+		case data.StaysBehind(v, stack, vol) || isMountedReadOnly(v, vol):
 			leavesPaths = true
 		default:
 			return true
@@ -77,7 +78,7 @@ func (m member) isMeantFor(v *state.View, id string) bool {
 	if node == nil || !node.Value.Restricted || node.Value.Gone != nil {
 		return true
 	}
-	return m.spec.MayRunOn(node.Value.Name) && (!m.isWaiting || reconcile.MeetsConstraints(v, m.spec, id))
+	return m.spec.MayRunOn(node.Value.Name) && (!m.isWaiting || nodes.NewCache(v).MeetsConstraints(m.spec, id))
 }
 
 // followPolicy gives a queued backup the policy that its data has now. The data may have moved meanwhile.
@@ -100,7 +101,7 @@ func (c *coverage) checkAccess(op *Operation, part Part) string {
 	isChosenForNode := op.Foreign || op.Trigger == Prune || len(op.Lost) > 0
 	if op.Rollback != nil {
 		old, _ := c.v.Releases.Get(op.Rollback.Release)
-		isChosenForNode = reconcile.MeetsConstraints(c.v, c.v.ServiceSpec(old.Value.Services[part.Service]), part.Node)
+		isChosenForNode = nodes.NewCache(c.v).MeetsConstraints(c.v.ServiceSpec(old.Value.Services[part.Service]), part.Node)
 	}
 	isInUse := func(p Part) bool { return p.Node == part.Node && p.Policy.Repository == part.Policy.Repository }
 	if !node.Value.Restricted || isChosenForNode || slices.ContainsFunc(c.stackCandidates(op.Stack), isInUse) {

@@ -9,6 +9,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/fixtures/scenario"
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -48,7 +49,7 @@ func (w *world) pushTo(commit, text, node string, policy *manifest.Backup) {
 	src, _ := w.view().Sources.Get("git")
 	src.Value.Approved = in.Bundle.Revision.Commit
 	w.apply(state.Item{state.Set("git", src.Value)})
-	w.apply(reconcile.Accept(w.view(), in).Items...)
+	w.apply(accept.Revision(w.view(), in).Items...)
 	w.run(0)
 }
 

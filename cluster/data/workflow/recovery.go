@@ -6,10 +6,13 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/disk/hostpath"
 	"github.com/gitopsd/gitopsd/cluster/disk/volumeid"
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/data"
+	"github.com/gitopsd/gitopsd/reconcile/machine"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -27,7 +30,7 @@ type Recovery struct {
 
 // PlanRecovery returns the restore that takes over the selected volumes, and those that must be on the
 // same node.
-func PlanRecovery(v *state.View, now reconcile.Now, stack string, in Recovery) (op Operation, err error) {
+func PlanRecovery(v *state.View, now plan.Now, stack string, in Recovery) (op Operation, err error) {
 	if err := CheckFormat(v, "--node-lost"); err != nil {
 		return op, err
 	}
@@ -50,7 +53,7 @@ func PlanRecovery(v *state.View, now reconcile.Now, stack string, in Recovery) (
 			if slices.ContainsFunc(group, func(other state.Volume) bool { return Key(other) == Key(vol) }) {
 				continue
 			}
-			isRestored := slices.ContainsFunc(restored, func(r state.Volume) bool { return Contains(r, vol) })
+			isRestored := slices.ContainsFunc(restored, func(r state.Volume) bool { return volumes.ContainsVolume(r, vol) })
 			group = append(group, vol)
 			if !isRestored && !vol.Unwritten && !isExcluded(v, vol) && !isLeftOut(vol) {
 				empty = append(empty, vol.Name)
@@ -108,9 +111,9 @@ func recoveryRules(v *state.View, stack string) (group func(state.Volume) []stat
 			return false
 		}
 		isExcluded := !slices.ContainsFunc(c.writersOf(vol), func(m member) bool {
-			return m.spec.Backup == nil || reconcile.IsInBackupPolicy(m.stack.Name, m.spec, vol)
+			return m.spec.Backup == nil || volumes.IsInBackupPolicy(m.stack.Name, m.spec, vol)
 		})
-		return isExcluded || hostpath.IsSystem(vol.Name) || isIn(candidates, vol) && !isIn(own, vol)
+		return isExcluded || data.IsSystem(vol.Name) || isIn(candidates, vol) && !isIn(own, vol)
 	}
 	return group, isLeftOut
 }
@@ -125,7 +128,7 @@ func needsDataOn(v *state.View, service, node string, besides Group) bool {
 	}
 	task := state.Task{Stack: stack, Service: name, Slot: slot}
 	for _, e := range v.Volumes.Below(node + "/") {
-		if !besides.Overlaps(Group{e.Value}) && reconcile.MountsVolume(task, v.ServiceSpec(rel.Services[name]), e.Value) {
+		if !besides.Overlaps(Group{e.Value}) && volumes.MountsVolume(task, v.ServiceSpec(rel.Services[name]), e.Value) {
 			return true
 		}
 	}
@@ -159,12 +162,12 @@ func isExcluded(v *state.View, vol state.Volume) bool {
 		}
 		byPath := *spec // what a dump leaves out is not excluded
 		byPath.Backup = &manifest.Backup{Exclude: spec.Backup.Exclude}
-		return reconcile.IsInBackupPolicy(stack, &byPath, vol)
+		return volumes.IsInBackupPolicy(stack, &byPath, vol)
 	})
 }
 
 // checkTakeover returns why the users of volumes could not run on a node, or "".
-func checkTakeover(v *state.View, now reconcile.Now, volumes []state.Volume, to string) string {
+func checkTakeover(v *state.View, now plan.Now, volumes []state.Volume, to string) string {
 	move := asMove(volumes, to)
 	specs := move.specs(v)
 	users := state.Keys(specs)
@@ -216,7 +219,7 @@ func takeOver(v *state.View, op *Operation) (item state.Item, failure string) {
 	if why := checkDestination(v, move); why != "" {
 		return nil, why
 	}
-	item = append(reassignVolumes(v, move), reconcile.ReleaseMachine(v, op.Lost[0].Node)...)
+	item = append(reassignVolumes(v, move), machine.Release(v, op.Lost[0].Node)...)
 	for _, vol := range op.Lost {
 		size, isMeasured := sizes.Get(v, Key(vol))
 		_, hadFiles := volumeid.Get(v, vol)

@@ -6,20 +6,26 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/images"
+	"github.com/gitopsd/gitopsd/reconcile/operate"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-func movedTag(service, digest string) []reconcile.ImageRef {
-	return []reconcile.ImageRef{
+func movedTag(service, digest string) []images.Ref {
+	return []images.Ref{
 		{Service: service, Container: service, Image: service + ":1", Digest: "sha256:" + digest},
 	}
 }
 
 func (w *world) refresh(service, digest string) {
-	items, _ := reconcile.Refresh(w.view(), "shop", movedTag(service, digest), w.now.Log)
-	w.apply(items...)
+	if r, err := operate.Refresh(w.view(), images.Request{Stack: "shop", Images: movedTag(service, digest)}, w.now.Log); err == nil {
+		w.apply(r.Changes)
+	}
 	w.run(0)
 }
 
@@ -27,7 +33,7 @@ func (w *world) refresh(service, digest string) {
 func (w *world) expectDigest(service, want string) {
 	w.Helper()
 	target := w.view().Services.Ref("shop/" + service).Value.Target
-	got := []string{reconcile.DigestOf(w.view(), "shop", target, service)}
+	got := []string{images.PinOf(w.view(), "shop", target, service)}
 	for id := range w.view().TasksOf("shop/" + service) {
 		if r, _ := w.view().Reports.Get(id); r.Value.Running() {
 			got = append(got, r.Value.Images[service])
@@ -52,7 +58,7 @@ func newBlockedRefresh(t *testing.T, format int) *world {
 	w.push("b", shop)
 	w.trace, w.fails = nil, Snapshotting
 	w.refresh("db", "new")
-	w.expect("preparing snapshotting db:1", reconcile.Progressing)
+	w.expect("preparing snapshotting db:1", status.Progressing)
 	w.expectDigest("db", "db:1")
 	return w
 }
@@ -65,7 +71,7 @@ func testRefreshKeepsTheOldDigestUntilASnapshotSucceeds(t *testing.T, format int
 	w := newBlockedRefresh(t, format)
 	w.fails = ""
 	w.run(retryDelay)
-	w.expect("preparing snapshotting db:1", reconcile.Healthy)
+	w.expect("preparing snapshotting db:1", status.Healthy)
 	w.expectDigest("db", "new")
 	for _, e := range points.All(w.view()) {
 		if got := e.Value.Parts[0].Images["db"]; got != "db:1@sha256:db:1" {
@@ -86,8 +92,8 @@ func testRefreshWaitsWithoutARunningTask(t *testing.T, format int) {
 		w.fails = Snapshotting
 		w.refresh(service, "new")
 		w.expectDigest(service, service+":1")
-		st, _ := reconcile.StatusOf(w.view(), "shop")
-		if _, isAwaited := reconcile.AwaitedGate(w.view(), w.view().Stacks.Ref("shop").Value); !isAwaited {
+		st, _ := status.OfStack(w.view(), "shop")
+		if _, isAwaited := volumes.AwaitedGate(w.view(), w.view().Stacks.Ref("shop").Value); !isAwaited {
 			t.Errorf("the refresh of %s awaits no snapshot", service)
 		}
 		isRelease := format >= state.DigestsFormat // as after a commit, no update begins before the snapshot
@@ -113,7 +119,7 @@ func testRefreshDuringASnapshotGetsItsOwn(t *testing.T, format int) {
 	w.refresh("db", "newer")
 	w.hangs = ""
 	w.run(0)
-	w.expect("snapshotting snapshotting db:1", reconcile.Healthy)
+	w.expect("snapshotting snapshotting db:1", status.Healthy)
 	w.expectDigest("db", "newer")
 }
 
@@ -123,14 +129,14 @@ func TestRestartWithANewDigestWaitsAndRestartsOnce(t *testing.T) {
 
 func testRestartWithANewDigestWaitsAndRestartsOnce(t *testing.T, format int) {
 	w := newWorldInFormat(t, format, manifest.Backup{BeforeUpdate: true, Consistency: manifest.ConsistencyLive}, shop)
-	request := reconcile.RefreshRequest{Stack: "shop", Images: movedTag("db", "new"), IsRestart: true}
-	refresh, err := reconcile.PlanRefresh(w.view(), request, w.now.Log)
+	request := images.Request{Stack: "shop", Images: movedTag("db", "new"), IsRestart: true}
+	refresh, err := operate.Refresh(w.view(), request, w.now.Log)
 	w.must(err)
 	svc := w.view().Services.Ref("shop/db").Value
 	svc.Restart, svc.Step, svc.Started = 1, state.StepUpdating, w.now.Log
 	w.apply(append(refresh.Changes, state.Set("shop/db", svc)))
 	w.run(0)
-	w.expect("snapshotting db:1", reconcile.Healthy)
+	w.expect("snapshotting db:1", status.Healthy)
 	w.expectDigest("db", "new")
 }
 
@@ -159,8 +165,8 @@ func testBlockedRefreshEnds(t *testing.T, format int) {
 		"the stack is rolled back": {trace: "web:1", digest: "db:1", act: func(w *world) {
 			st := w.view().Stacks.Ref("shop").Value
 			first := st.History[len(st.History)-1]
-			reconcile.Follow(&st, state.Applied{Revision: first.Revision, Release: first.Release}, w.now.Log)
-			st.Pinned = &state.Reason{ID: reconcile.ReasonPinned}
+			deployment.Follow(&st, state.Applied{Revision: first.Revision, Release: first.Release}, w.now.Log)
+			st.Pinned = &state.Reason{ID: plan.ReasonPinned}
 			w.apply(state.Item{state.Set("shop", st)})
 		}},
 	} {
@@ -168,7 +174,7 @@ func testBlockedRefreshEnds(t *testing.T, format int) {
 			w := newBlockedRefresh(t, format)
 			tt.act(w)
 			w.run(retryDelay)
-			w.expect(tt.trace, reconcile.Healthy)
+			w.expect(tt.trace, status.Healthy)
 			w.expectDigest("db", tt.digest)
 			for key := range state.PendingImages.All(w.view()) {
 				t.Errorf("%s is left", key)

@@ -8,8 +8,12 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/disk/hostpath"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/data"
+	"github.com/gitopsd/gitopsd/reconcile/machine"
+	"github.com/gitopsd/gitopsd/reconcile/nodes"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -27,14 +31,14 @@ func appliedSpec(v *state.View, key string) *manifest.Service {
 // isLeaving reports whether the applied release excludes a node for a service.
 func isLeaving(v *state.View, key, node string) bool {
 	spec := appliedSpec(v, key)
-	return spec != nil && !isGlobal(spec) && !reconcile.MeetsConstraints(v, spec, node)
+	return spec != nil && !isGlobal(spec) && !nodes.NewCache(v).MeetsConstraints(spec, node)
 }
 
 // leavingStack returns the stack of a service that uses a volume and has to leave its node, or "".
 func leavingStack(v *state.View, vol state.Volume) string {
 	for _, key := range usersOf(v, vol) {
 		stack, _, _ := strings.Cut(key, "/")
-		staysBehind := vol.Kind == manifest.MountBind && reconcile.StaysBehind(v, stack, vol)
+		staysBehind := vol.Kind == manifest.MountBind && data.StaysBehind(v, stack, vol)
 		if isLeaving(v, key, vol.Node) && !staysBehind {
 			return stack
 		}
@@ -45,7 +49,7 @@ func leavingStack(v *state.View, vol state.Volume) string {
 // leavingVolumes returns the volumes that the leaving services of a stack take from a node, and those tied to them.
 func leavingVolumes(v *state.View, stack, node string) (group []state.Volume) {
 	tiedBy := func(vol state.Volume) []string {
-		if reconcile.StaysBehind(v, stack, vol) {
+		if data.StaysBehind(v, stack, vol) {
 			return nil
 		}
 		return slices.DeleteFunc(usersOf(v, vol), func(key string) bool {
@@ -69,20 +73,20 @@ func leavingVolumes(v *state.View, stack, node string) (group []state.Volume) {
 
 // hostPathChange returns the old and the new path of a volume that a service writes. It is zero if the service's next
 // version does not mount it.
-func hostPathChange(v *state.View, service string, vol state.Volume) reconcile.HostPathChange {
-	for _, change := range reconcile.HostPathChanges(v, service) {
+func hostPathChange(v *state.View, service string, vol state.Volume) machine.PathChange {
+	for _, change := range machine.PathChanges(v, service) {
 		if change.Key != "" && vol.Node+"/"+change.Key == Key(vol) {
 			return change
 		}
 	}
-	if next := appliedSpec(v, service); next != nil && reconcile.UsesCopy(v, vol.Stack, next, vol) { // it only reads it
+	if next := appliedSpec(v, service); next != nil && data.UsesCopy(v, vol.Stack, next, vol) { // it only reads it
 		host := HostPathOf(v, vol)
-		return reconcile.HostPathChange{Old: host, New: host}
+		return machine.PathChange{Old: host, New: host}
 	}
-	return reconcile.HostPathChange{}
+	return machine.PathChange{}
 }
 
-func planRelocation(v *state.View, now reconcile.Now, name string, first state.Volume, to string) (Operation, error) {
+func planRelocation(v *state.View, now plan.Now, name string, first state.Volume, to string) (Operation, error) {
 	stack, _ := applied(v, name)
 	op := Operation{Kind: Move, Trigger: Manual, Stack: name, Release: stack.Applied.Release}
 	for _, vol := range leavingVolumes(v, name, first.Node) {
@@ -92,7 +96,7 @@ func planRelocation(v *state.View, now reconcile.Now, name string, first state.V
 			if err := op.addHostPath(v, stack, vol); err != nil {
 				return op, err
 			}
-		case reconcile.IsPortable(&rel.Stack, vol):
+		case volumes.IsPortable(&rel.Stack, vol):
 			op.addManaged(v, vol)
 		case HostPathOf(v, vol) != "":
 			return op, api.Conflictf("volume %s cannot move: upgrade gitopsd on all nodes first", vol.Name)
@@ -209,7 +213,7 @@ func neededPaths(v *state.View, op *Operation) map[string]string {
 	}
 	var needs map[string]string
 	for _, key := range services {
-		for _, change := range reconcile.HostPathChanges(v, key) {
+		for _, change := range machine.PathChanges(v, key) {
 			if op.brings(change) || v.Format < state.MachinesFormat {
 				continue
 			}
@@ -223,7 +227,7 @@ func neededPaths(v *state.View, op *Operation) map[string]string {
 }
 
 // brings reports whether a move copies a host path, or something in it or around it.
-func (op *Operation) brings(change reconcile.HostPathChange) bool {
+func (op *Operation) brings(change machine.PathChange) bool {
 	isMoved := func(vol state.Volume) bool { return vol.Node+"/"+change.Key == Key(vol) }
 	return slices.ContainsFunc(op.Parts, func(p Part) bool {
 		host := cmp.Or(p.destination(), p.DataRoot)
@@ -244,7 +248,7 @@ func describeReaders(v *state.View, op *Operation) string {
 			sees := func(p Part) bool {
 				return p.Destinations != nil && (manifest.IsWithin(p.origin(), m.Source) || manifest.IsWithin(m.Source, p.origin()))
 			}
-			if m.Kind == manifest.MountBind && !hostpath.IsSystem(m.Source) && slices.ContainsFunc(op.Parts, sees) {
+			if m.Kind == manifest.MountBind && !data.IsSystem(m.Source) && slices.ContainsFunc(op.Parts, sees) {
 				readers[t.Key()] = true
 			}
 		}

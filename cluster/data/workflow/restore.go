@@ -9,9 +9,15 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/disk/volumeid"
 	"github.com/gitopsd/gitopsd/cluster/status/verdict"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/images"
+	"github.com/gitopsd/gitopsd/reconcile/migration"
+	"github.com/gitopsd/gitopsd/reconcile/operate"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -47,7 +53,7 @@ func withoutDuplicates(parts []Part) (unique []Part) {
 			part.Volumes = slices.DeleteFunc(slices.Clone(part.Volumes), func(vol state.Volume) bool {
 				return k != i && other.Node == part.Node &&
 					slices.ContainsFunc(other.Volumes, func(o state.Volume) bool {
-						return Contains(o, vol) && (k < i || !Contains(vol, o))
+						return volumes.ContainsVolume(o, vol) && (k < i || !volumes.ContainsVolume(vol, o))
 					})
 			})
 		}
@@ -68,7 +74,7 @@ func PlanRollback(v *state.View, name, revision string) (op Operation, plan api.
 
 // describeAlternative says whether a stack is up, and what loses none of the writes that a rollback would set aside.
 func describeAlternative(v *state.View, op *Operation, target string, isNamed bool) string {
-	status, _ := reconcile.StatusOf(v, op.Stack)
+	status, _ := status.OfStack(v, op.Stack)
 	way := verdict.LosslessCommand(&status)
 	switch {
 	case hasImages(v, &v.Releases.Ref(op.Rollback.Release).Value, op.Images):
@@ -106,17 +112,17 @@ func planRollback(v *state.View, name, revision string) (op Operation, plan api.
 	op.Rollback = &state.Applied{Revision: target.Revision, Release: target.Release}
 	oldest := slices.MinFunc(parts, func(a, b Part) int { return a.Snapshot.Time.Compare(b.Snapshot.Time) })
 	plan = api.DataRollback{Backup: cmp.Or(oldest.Copy, point.ID), Revision: target.Revision, Time: oldest.Snapshot.Time}
-	plan.Name = reconcile.RevisionName(stack, *op.Rollback)
+	plan.Name = deployment.RevisionName(stack, *op.Rollback)
 	plan.Lacks = findLacks(v, &op, target)
 	plan.Warnings = warningsOf(v, &op)
 	changesImages := !hasImages(v, &v.Releases.Ref(target.Release).Value, op.Images)
 	runsApplied := hasImages(v, v.AppliedRelease(stack), op.Images)
 	if v.Format >= state.CopiesFormat && changesImages && runsApplied {
 		plan.From = stack.Applied.Revision
-		plan.FromName = reconcile.RevisionName(stack, *stack.Applied)
+		plan.FromName = deployment.RevisionName(stack, *stack.Applied)
 	}
 	for _, e := range v.Volumes.All() {
-		if slices.ContainsFunc(op.volumes(), func(vol state.Volume) bool { return Contains(vol, e.Value) }) {
+		if slices.ContainsFunc(op.volumes(), func(vol state.Volume) bool { return volumes.ContainsVolume(vol, e.Value) }) {
 			plan.Volumes = append(plan.Volumes, e.Value.Name)
 		} else if e.Value.Stack == name {
 			plan.Untouched = append(plan.Untouched, e.Value.Name)
@@ -126,14 +132,14 @@ func planRollback(v *state.View, name, revision string) (op Operation, plan api.
 }
 
 // describeRollback returns what a status says about the result of [PlanRollback].
-func describeRollback(v *state.View, stack, revision string) (reconcile.DataRollback, bool) {
+func describeRollback(v *state.View, stack, revision string) (migration.DataRollback, bool) {
 	op, plan, err := planRollback(v, stack, revision)
 	if err != nil {
-		return reconcile.DataRollback{}, false
+		return migration.DataRollback{}, false
 	}
-	r := reconcile.DataRollback{Release: op.Rollback.Release, Time: plan.Time, Lacks: plan.Lacks}
+	r := migration.DataRollback{Release: op.Rollback.Release, Time: plan.Time, Lacks: plan.Lacks}
 	for _, part := range op.Parts {
-		r.Others = cmp.Or(r.Others, reconcile.OtherWriters(v, state.ServiceKey(stack, part.Service)))
+		r.Others = cmp.Or(r.Others, migration.OtherWriters(v, state.ServiceKey(stack, part.Service)))
 	}
 	return r, true
 }
@@ -170,8 +176,8 @@ func (op *Operation) IsRolledBack(v *state.View) bool {
 	return !hasFailedEarlier && !slices.ContainsFunc(target.Value.Names(), func(name string) bool {
 		hash := target.Value.Services[name]
 		return slices.ContainsFunc(v.ServiceSpec(hash).Containers, func(c manifest.Container) bool {
-			want := reconcile.DigestOf(v, op.Stack, hash, c.Name)
-			have := reconcile.DigestOf(v, op.Stack, rel.Services[name], c.Name)
+			want := images.PinOf(v, op.Stack, hash, c.Name)
+			have := images.PinOf(v, op.Stack, rel.Services[name], c.Name)
 			return want != "" && have != "" && want != have
 		})
 	})
@@ -187,16 +193,16 @@ func neededPoint(v *state.View, name string) Operation {
 }
 
 func rollbackTarget(v *state.View, stack *state.Stack, revision string) (state.Outcome, bool) {
-	if revision == "" && stack.IsRollback() && stack.Pinned.ID != reconcile.ReasonRolledBack { // the code is back already
-		revision = reconcile.RevisionName(stack, *stack.Applied)
+	if revision == "" && stack.IsRollback() && stack.Pinned.ID != plan.ReasonRolledBack { // the code is back already
+		revision = deployment.RevisionName(stack, *stack.Applied)
 	}
 	if bump, found := lastBump(v, stack); revision == "" && found {
 		return bump, true
 	}
 	if revision == "" && stack.IsRollback() {
-		revision = reconcile.RevisionName(stack, *stack.Applied)
+		revision = deployment.RevisionName(stack, *stack.Applied)
 	}
-	return reconcile.RollbackTarget(v, *stack, revision)
+	return operate.RollbackTarget(v, *stack, revision)
 }
 
 // recordRollback states in the pin of a stack whether its data went back too. Any other successful
@@ -236,7 +242,7 @@ func isRetargeted(v *state.View, stack string) bool {
 // Otherwise the next update would skip its migration.
 func rerunJobs(v *state.View, stack string, now time.Time) (item state.Item) {
 	for key, e := range v.Services.Below(stack + "/") {
-		if svc := e.Value; svc.Instead != "" && !reconcile.IsSpared(v, &svc) {
+		if svc := e.Value; svc.Instead != "" && !deployment.IsSpared(v, &svc) {
 			svc.Instead = ""
 			rollout.Restart(&svc, now)
 			item = append(item, state.Put(key, e.Version, svc))
@@ -263,7 +269,7 @@ func renewIdentities(v *state.View, op *Operation) (item state.Item) {
 	for _, part := range op.Parts {
 		for _, vol := range part.Outermost() {
 			for key, e := range v.Volumes.Below(vol.Node + "/") {
-				if Contains(vol, e.Value) && (key != Key(vol) || part.InPlace) {
+				if volumes.ContainsVolume(vol, e.Value) && (key != Key(vol) || part.InPlace) {
 					item = append(item, volumeid.Clear(v, e.Value)...)
 				}
 			}
@@ -296,7 +302,7 @@ func checkLoadable(v *state.View, op *Operation) string {
 		}
 		if at := slices.IndexFunc(op.Parts, isApart); at >= 0 {
 			return "the volumes of " + part.Service + " are on several nodes; run `gitopsctl volume move " +
-				state.ShellWord(Key(op.Parts[at].Volumes[0])) + " " + nodeName(v, part.Node) + "` first"
+				manifest.ShellWord(Key(op.Parts[at].Volumes[0])) + " " + nodeName(v, part.Node) + "` first"
 		}
 		hasTask := false
 		for _, e := range v.TasksOf(state.ServiceKey(op.Stack, part.Service)) {

@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -49,7 +49,7 @@ func (op *Operation) IsLostDataInUse(v *state.View) bool {
 			}
 		}
 	}
-	return Group(op.Lost).AwaitsUndo(v) || reconcile.FindConflict(v, reconcile.VolumeRemove, op.ID, op.Lost...) != nil
+	return Group(op.Lost).AwaitsUndo(v) || volumes.FindConflict(v, volumes.VolumeRemove, op.ID, op.Lost...) != nil
 }
 
 // noteRetired takes the result of the lost node. After an error, its data may be anywhere.

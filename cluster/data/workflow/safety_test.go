@@ -8,8 +8,9 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -77,34 +78,34 @@ func TestRecoveryStartsTheServiceOnlyOnRestoredData(t *testing.T) {
 		{manifest.ConsistencyDump, Loading, "preparing swapping db:1 loading reverting"},
 	} {
 		w := newLostWorld(t, manifest.Backup{Consistency: tt.consistency}, db)
-		status, _ := reconcile.StatusOf(w.view(), "shop")
-		if text := string(manifest.Canonical(status)); strings.Contains(text, "volume restore") {
+		st, _ := status.OfStack(w.view(), "shop")
+		if text := string(manifest.Canonical(st)); strings.Contains(text, "volume restore") {
 			t.Errorf("the status names a restore without a snapshot: %s", text)
 		}
 		e, _ := histories.Get(w.view(), "shop/db")
 		e.Value.Results = map[string]api.BackupResult{"": {Snapshot: "0123abcd"}}
 		w.apply(state.Item{histories.Set("shop/db", e.Value)})
 		w.run(time.Minute)
-		status, _ = reconcile.StatusOf(w.view(), "shop")
-		if text := string(manifest.Canonical(status)); !strings.Contains(text, "volume restore shop --node-lost") {
+		st, _ = status.OfStack(w.view(), "shop")
+		if text := string(manifest.Canonical(st)); !strings.Contains(text, "volume restore shop --node-lost") {
 			t.Errorf("the status does not name the restore: %s", text)
 		}
 		w.fails = tt.fails
 		if w.recover(); tt.fails != "" {
-			w.expect(tt.trace, status.Health)
+			w.expect(tt.trace, st.Health)
 			w.expectVolumes(lost)
 			w.fails = ""
 			w.recover()
 			tt.trace = strings.Join(w.trace, " ")
 		}
-		w.expect(tt.trace, reconcile.Healthy)
+		w.expect(tt.trace, status.Healthy)
 		w.expectVolumes("n2/volume/shop_data")
 		if op := w.last(); op.Phase != Done || op.Error != "" || op.Warning != "" {
 			t.Errorf("%+v: the recovery is %s: %s%s", tt, op.Phase, op.Error, op.Warning)
 		}
 		w.setGone("n1", nil)
 		w.run(0)
-		w.expect("retiring", reconcile.Healthy)
+		w.expect("retiring", status.Healthy)
 	}
 }
 
@@ -125,9 +126,9 @@ func TestRecoveryFailsIfTheNodeReturns(t *testing.T) {
 	w.setGone("n1", nil)
 	w.run(0)
 	w.expectVolumes("n1/volume/shop_data")
-	if status, _ := reconcile.StatusOf(w.view(), "shop"); status.Health != reconcile.Healthy ||
+	if st, _ := status.OfStack(w.view(), "shop"); st.Health != status.Healthy ||
 		!strings.Contains(w.last().Error, "is back") {
-		t.Errorf("the stack is %s, and the recovery's error is %q", status.Health, w.last().Error)
+		t.Errorf("the stack is %s, and the recovery's error is %q", st.Health, w.last().Error)
 	}
 }
 
@@ -169,15 +170,15 @@ func TestRestoreAndUpdatePreemptRetention(t *testing.T) {
 	if op := w.last(); !strings.Contains(op.Status(w.view()).Waiting, first) {
 		t.Errorf("the queued operation does not name %s: %+v", first, op.Status(w.view()))
 	}
-	w.expect("snapshotting", reconcile.Healthy)
+	w.expect("snapshotting", status.Healthy)
 
 	w = newWorld(t, manifest.Backup{Consistency: manifest.ConsistencyLive, BeforeUpdate: true}, shop)
 	w.hangs = Cleaning
 	w.start(Operation{Kind: Backup, Trigger: Manual})
 	w.push("b", strings.ReplaceAll(shop, "web:1", "web:2"))
-	w.expect("snapshotting snapshotting web:2", reconcile.Healthy)
+	w.expect("snapshotting snapshotting web:2", status.Healthy)
 	w.start(Operation{Kind: Restore, Trigger: Manual})
-	w.expect("preparing swapping db:1", reconcile.Healthy)
+	w.expect("preparing swapping db:1", status.Healthy)
 	w.expectNotice("")
 }
 
@@ -240,14 +241,14 @@ func TestScheduledRehearsal(t *testing.T) {
 	verify := &manifest.BackupVerify{Cron: "@daily"}
 	w := newWorld(t, manifest.Backup{Cron: "@daily", Consistency: manifest.ConsistencyLive, Verify: verify}, shop)
 	w.run(24 * time.Hour) // there is no snapshot to rehearse yet
-	w.expect("snapshotting", reconcile.Healthy)
+	w.expect("snapshotting", status.Healthy)
 	w.fails = Preparing
 	w.run(24 * time.Hour)
-	w.expect("snapshotting preparing", reconcile.Healthy)
+	w.expect("snapshotting preparing", status.Healthy)
 	w.expectNotice(ReasonVerify)
 	w.fails = ""
 	w.run(24 * time.Hour)
-	w.expect("snapshotting preparing", reconcile.Healthy)
+	w.expect("snapshotting preparing", status.Healthy)
 	w.expectNotice("")
 	if b := Backups(w.view(), w.now, "shop")[0]; b.LastVerified.IsZero() || b.Snapshot != w.rehearsed {
 		t.Errorf("rehearsed %s, but the status is %+v", w.rehearsed, b)
@@ -266,7 +267,7 @@ func TestScheduledRehearsal(t *testing.T) {
 func TestOlderNodesGetNoNewOperations(t *testing.T) {
 	v := &state.View{Format: state.RehearsalFormat - 1}
 	_, rehearsal := PlanRehearsal(v, "shop", api.Rehearsal{})
-	_, recovery := PlanRecovery(v, reconcile.Now{}, "shop", Recovery{})
+	_, recovery := PlanRecovery(v, plan.Now{}, "shop", Recovery{})
 	for _, err := range []error{rehearsal, recovery} {
 		if !strings.Contains(fmt.Sprint(err), "upgrade all nodes") {
 			t.Errorf("got %v", err)

@@ -8,8 +8,9 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -56,10 +57,10 @@ func (op *Operation) Status(v *state.View) api.VolumeOperation {
 }
 
 // Backups returns the backup status of a stack.
-func Backups(v *state.View, now reconcile.Now, stack string) (all []api.VolumeBackup) {
+func Backups(v *state.View, now plan.Now, stack string) (all []api.VolumeBackup) {
 	for _, p := range PartsOf(v, stack) {
 		e, _ := histories.Get(v, state.ServiceKey(stack, p.Service))
-		rejected := reconcile.RejectedNodes(v, p.Volumes)
+		rejected := volumes.RejectedNodes(v, p.Volumes)
 		result := e.Value.currentResult(p, rejected)
 		isMissing := isAbsent(v, p.Policy.Repository, result.Snapshot)
 		if isMissing {
@@ -117,7 +118,7 @@ func Metrics(v *state.View, emit api.Emit) {
 
 // Notices lists the backups that failed, are overdue, have no repository or may not restore, and the
 // rollbacks that left the newer data.
-func Notices(v *state.View, now reconcile.Now) (notices []api.Notice) {
+func Notices(v *state.View, now plan.Now) (notices []api.Notice) {
 	c := &coverage{v: v}
 	for key, e := range histories.All(v) {
 		stack, service, _ := strings.Cut(key, "/")
@@ -171,7 +172,7 @@ func Notices(v *state.View, now reconcile.Now) (notices []api.Notice) {
 // blockedUpdates reports the updates that wait for a snapshot of data on a lost node.
 func blockedUpdates(v *state.View) (notices []api.Notice) {
 	for name, stack := range v.Stacks.All() {
-		if _, isAwaited := reconcile.AwaitedGate(v, stack.Value); !isAwaited {
+		if _, isAwaited := volumes.AwaitedGate(v, stack.Value); !isAwaited {
 			continue
 		}
 		for _, part := range PartsOf(v, name) {
@@ -184,7 +185,7 @@ func blockedUpdates(v *state.View) (notices []api.Notice) {
 			notices = append(notices, api.Notice{
 				Stack: name, Service: part.Service, Reason: state.Reason{ID: ReasonBackup, Message: message},
 				Action: fmt.Sprintf("bring %s back; if it is lost, run `gitopsctl volume restore %s --node-lost`, "+
-					"or give the data up with `gitopsctl volume forget %s --force`", node, name, state.ShellWord(Key(vol))),
+					"or give the data up with `gitopsctl volume forget %s --force`", node, name, manifest.ShellWord(Key(vol))),
 			})
 		}
 	}
@@ -195,7 +196,7 @@ func blockedUpdates(v *state.View) (notices []api.Notice) {
 const failedRestoreTime = time.Hour
 
 // failedRestores tells those who did not wait for a restore that the healthy stack does not have the snapshot's data.
-func failedRestores(v *state.View, now reconcile.Now) (notices []api.Notice) {
+func failedRestores(v *state.View, now plan.Now) (notices []api.Notice) {
 	seen := map[string]bool{}
 	for _, e := range slices.Backward(All(v)) {
 		op := &e.Value
@@ -232,7 +233,7 @@ func (h history) doubts(stack, service string) (all []api.Notice) {
 }
 
 // problem describes a failed backup, or two ticks without a successful one.
-func (h history) problem(key string, now reconcile.Now) state.Reason {
+func (h history) problem(key string, now plan.Now) state.Reason {
 	times := []time.Time{h.Since}
 	for _, replica := range state.Keys(h.Results) {
 		r := h.Results[replica]

@@ -7,8 +7,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/images"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -27,7 +29,7 @@ const (
 // planner is the state of one call of Step.
 type planner struct {
 	v        *state.View
-	now      reconcile.Now
+	now      plan.Now
 	self     string
 	all      []state.Entry[Operation]
 	items    []state.Item
@@ -38,7 +40,7 @@ type planner struct {
 // Step returns the next changes, and the log time at which to call it again if nothing changes.
 // leader is the ID of the calling node, and stacks lists those with backup policies. No other
 // decision may be proposed between taking the view and proposing the items.
-func Step(v *state.View, now reconcile.Now, leader string, stacks []string) (items []state.Item, wake time.Time) {
+func Step(v *state.View, now plan.Now, leader string, stacks []string) (items []state.Item, wake time.Time) {
 	p := planner{v: v, now: now, self: leader, all: All(v), coverage: &coverage{v: v}}
 	for i, e := range p.all {
 		if e.Value.Phase != Done {
@@ -54,7 +56,7 @@ func Step(v *state.View, now reconcile.Now, leader string, stacks []string) (ite
 		p.startBeforeUpdate(stack)
 		p.inheritResults(stack)
 	}
-	p.items = append(p.items, reconcile.ResolvePendingImages(v, now.Log)...)
+	p.items = append(p.items, images.ResolvePending(v, now.Log)...)
 	p.startFinalSnapshots()
 	p.startUndos()
 	p.followCopies()
@@ -210,14 +212,14 @@ func (op *Operation) blocker(v *state.View, all []state.Entry[Operation], positi
 // a node runs one scheduled backup per repository.
 func (op *Operation) waitsFor(v *state.View, earlier *Operation) bool {
 	if earlier.Unretired && earlier.IsDecided() && IsReachable(v, earlier.lostNode()) &&
-		reconcile.SharesCopy(op.copies(), earlier.Lost) {
+		volumes.SharesCopy(op.copies(), earlier.Lost) {
 		return true // it would take that data for its own old data
 	}
 	if earlier.Phase == Done || earlier.Phase == Discarding || earlier.Phase == Retiring {
 		return false
 	}
 	if len(earlier.strandedOn(v)) > 0 {
-		return reconcile.SharesCopy(op.volumes(), earlier.volumes())
+		return volumes.SharesCopy(op.volumes(), earlier.volumes())
 	}
 	isOwnNode := func(node string) bool { return slices.Contains(op.Nodes(), node) }
 	related := op.Stack == earlier.Stack || slices.ContainsFunc(op.volumes(), func(vol state.Volume) bool {

@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 )
 
 // This file handles a failed restore whose node is lost before it has put the previous data back.
@@ -35,7 +35,7 @@ func (op *Operation) isBeingRecovered(v *state.View) bool {
 	}
 	for id, e := range Operations.All(v) {
 		if id != op.ID && !e.Value.IsDecided() && e.Value.Phase != Queued &&
-			reconcile.SharesCopy(e.Value.Lost, op.volumes()) {
+			volumes.SharesCopy(e.Value.Lost, op.volumes()) {
 			return true
 		}
 	}

@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -42,8 +42,8 @@ func TestRestoreEndsWhenItsNodeIsLost(t *testing.T) {
 			}
 			w.recover()
 			w.expectVolumes("n2/volume/shop_data")
-			if status, _ := reconcile.StatusOf(w.view(), "shop"); status.Health != reconcile.Healthy {
-				t.Errorf("the stack is %s after the recovery, which is %+v", status.Health, w.last())
+			if st, _ := status.OfStack(w.view(), "shop"); st.Health != status.Healthy {
+				t.Errorf("the stack is %s after the recovery, which is %+v", st.Health, w.last())
 			}
 			w.setGone("n1", nil)
 			if w.run(0); w.operation(id).Phase != Done {

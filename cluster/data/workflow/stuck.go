@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -76,7 +76,7 @@ func (op *Operation) findFailingLoader(v *state.View) string {
 	return ""
 }
 
-func stuckNotices(v *state.View, now reconcile.Now) (notices []api.Notice) {
+func stuckNotices(v *state.View, now plan.Now) (notices []api.Notice) {
 	for id, e := range Operations.All(v) {
 		op := &e.Value
 		if !op.isHolding() || len(op.strandedOn(v)) > 0 {
@@ -101,7 +101,7 @@ func stuckNotices(v *state.View, now reconcile.Now) (notices []api.Notice) {
 }
 
 // Cancel records the request to end the operation, and describes it. With force, a failed restore is not reverted.
-func (op *Operation) Cancel(v *state.View, now reconcile.Now, actor string, force bool) (summary string, err error) {
+func (op *Operation) Cancel(v *state.View, now plan.Now, actor string, force bool) (summary string, err error) {
 	summary = "canceled the " + op.Summary(v)
 	switch {
 	case op.IsApplyingRetention():

@@ -4,8 +4,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 )
 
 // This file offers the rules of a move to a failover, which changes the same records without a final copy.
@@ -32,7 +33,7 @@ func (g Group) Overlaps(other Group) bool {
 // Tasks returns the sorted IDs of the remaining tasks that mount a volume.
 func (g Group) Tasks(v *state.View) (ids []string) {
 	for _, vol := range g {
-		_, tasks := reconcile.VolumeUsers(v, Key(vol))
+		_, tasks := volumes.Users(v, Key(vol))
 		ids = append(ids, tasks...)
 	}
 	slices.Sort(ids)
@@ -51,7 +52,7 @@ func (g Group) CheckDestination(v *state.View, to string) string {
 }
 
 // CheckTakeover is CheckDestination, and also checks that the tasks would fit.
-func (g Group) CheckTakeover(v *state.View, now reconcile.Now, to string) string {
+func (g Group) CheckTakeover(v *state.View, now plan.Now, to string) string {
 	return checkTakeover(v, now, g, to)
 }
 

@@ -8,8 +8,10 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/fixtures/scenario"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/migration"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -24,7 +26,7 @@ func newUndoWorld(t *testing.T, text string) *world {
 
 func (w *world) takeCheckpoint(t state.Task) {
 	request, isDue := CheckpointFor(w.view(), t, nil)
-	if !isDue || t.Desired == state.DesiredStop || reconcile.HasStarted(w.view(), t) {
+	if !isDue || t.Desired == state.DesiredStop || migration.HasStarted(w.view(), t) {
 		return
 	}
 	for _, target := range CheckpointTargets(w.view(), request) {
@@ -46,15 +48,15 @@ func (w *world) takeCheckpoint(t state.Task) {
 func (w *world) undoNotes(text string, obstacles map[string]string) string {
 	in, err := scenario.Intake("git", "f", text)
 	w.must(err)
-	var steps []reconcile.Step
+	var steps []plan.Step
 	for _, m := range membersOf(w.view(), "shop") {
-		steps = append(steps, reconcile.Step{Action: reconcile.ActReplace, Stack: "shop", Service: m.spec.Name})
+		steps = append(steps, plan.Step{Action: plan.ActReplace, Stack: "shop", Service: m.spec.Name})
 	}
 	return strings.Join(UndoNotes(w.view(), in.Bundle, steps, func([]state.Volume) map[string]string { return obstacles }), " ")
 }
 
-func (w *world) shopStatus() reconcile.StackStatus {
-	st, _ := reconcile.StatusOf(w.view(), "shop")
+func (w *world) shopStatus() status.StackStatus {
+	st, _ := status.OfStack(w.view(), "shop")
 	return st
 }
 
@@ -117,7 +119,7 @@ func TestClientsRollbackLeavesASharedDatabaseRunning(t *testing.T) {
 			w.fails = ""
 			w.trace = nil
 			w.start(op)
-			w.expect("preparing swapping app:1", reconcile.Healthy)
+			w.expect("preparing swapping app:1", status.Healthy)
 		})
 	}
 }
@@ -236,7 +238,7 @@ func TestUndoThatIsRefusedAfterTheStopStaysPaused(t *testing.T) {
 	w.fails = Swapping
 	w.push("b", withTag(text, "slow"))
 	w.run(time.Minute)
-	why := state.Reason{ID: reconcile.ReasonRouteErrors, Message: "it answers 500"}
+	why := state.Reason{ID: plan.ReasonRouteErrors, Message: "it answers 500"}
 	w.apply(state.Item{state.Undos.Set(key, state.Undo{Task: SoleTaskOf(w.view(), key).ID, Why: why})})
 	w.run(0)
 	svc, _ := w.view().Services.Get(key)

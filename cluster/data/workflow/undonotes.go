@@ -6,7 +6,8 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/migration"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -43,7 +44,7 @@ type undoForecast struct {
 // UndoNotes says whether the new images of a revision can be undone with their data. findObstacles returns, by volume
 // key, why a node would take no checkpoint. See also [ObstacleOfOwnData].
 func UndoNotes(
-	v *state.View, b *manifest.Bundle, steps []reconcile.Step, findObstacles func([]state.Volume) map[string]string,
+	v *state.View, b *manifest.Bundle, steps []plan.Step, findObstacles func([]state.Volume) map[string]string,
 ) (notes []string) {
 	f := undoForecast{v: v, bumps: findBumps(v, b, steps)}
 	var volumes []state.Volume
@@ -58,7 +59,7 @@ func UndoNotes(
 	var covered []string
 	for _, next := range f.bumps {
 		copied, names := f.copiedVolumes(next)
-		left := reconcile.DescribeUnrestored(next.declarations, []*manifest.Service{next.spec}, copied)
+		left := migration.DescribeUnrestored(next.declarations, []*manifest.Service{next.spec}, copied)
 		switch note := f.describe(next); {
 		case note != "":
 			notes = append(notes, note)
@@ -78,7 +79,7 @@ func UndoNotes(
 	return notes
 }
 
-func findBumps(v *state.View, b *manifest.Bundle, steps []reconcile.Step) (all []*bump) {
+func findBumps(v *state.View, b *manifest.Bundle, steps []plan.Step) (all []*bump) {
 	isOfSystem := func(t CheckpointTarget) bool { return t.Skipped == state.SkippedSystemPath }
 	for _, step := range steps {
 		isListed := func(o *bump) bool { return o.stack == step.Stack && o.spec.Name == step.Service }
@@ -92,10 +93,10 @@ func findBumps(v *state.View, b *manifest.Bundle, steps []reconcile.Step) (all [
 }
 
 // bumpedSpec returns the next spec of a step's service if that has other images, or nil.
-func bumpedSpec(v *state.View, b *manifest.Bundle, step reconcile.Step) *manifest.Service {
+func bumpedSpec(v *state.View, b *manifest.Bundle, step plan.Step) *manifest.Service {
 	at := slices.IndexFunc(b.Stacks, func(s manifest.Stack) bool { return s.Name == step.Stack })
 	svc, isKnown := v.Services.Get(state.ServiceKey(step.Stack, step.Service))
-	if at < 0 || !isKnown || step.Action != reconcile.ActReplace {
+	if at < 0 || !isKnown || step.Action != plan.ActReplace {
 		return nil
 	}
 	stack, _ := applied(v, step.Stack)
@@ -108,7 +109,7 @@ func bumpedSpec(v *state.View, b *manifest.Bundle, step reconcile.Step) *manifes
 
 // describe returns the note of a bump, or "" if all the data that it has can roll back unattended.
 func (f *undoForecast) describe(b *bump) string {
-	databases := reconcile.DatabasesOf(f.v, b.stack, b.spec)
+	databases := migration.DatabasesOf(f.v, b.stack, b.spec)
 	if !b.hasOwnData() && len(databases) > 0 && SharedStorageOf(f.v, b.stack, b.spec) == "" {
 		return fmt.Sprintf("If %s fails, the data of %s is not restored.", b.key(), state.ListSome(databases))
 	}
@@ -164,7 +165,7 @@ func (f *undoForecast) lacksOf(bumps ...*bump) []string {
 		specs = append(specs, b.spec)
 		parts = append(parts, f.partsOf(b)...)
 	}
-	return reconcile.CheckpointLacks(f.v, bumps[0].stack, specs, parts)
+	return migration.Lacks(f.v, bumps[0].stack, specs, parts)
 }
 
 // gapsOf describes all data of a bump that would get no checkpoint, whether a restore needs it or not.
@@ -193,7 +194,7 @@ func (f *undoForecast) manualReasons(b *bump) (why []string) {
 		}
 		why = append(why, f.obstacles[ObstacleOfOwnData+Key(t.Volume)])
 	}
-	for _, key := range reconcile.DatabasesOf(f.v, b.stack, b.spec) {
+	for _, key := range migration.DatabasesOf(f.v, b.stack, b.spec) {
 		why = append(why, f.whyNotUnit(b, key))
 	}
 	if b.spec.NetworkMode == "host" {
@@ -221,7 +222,7 @@ func (f *undoForecast) whyNotUnit(b *bump, database string) string {
 	}
 	for _, m := range membersOf(f.v, b.stack) {
 		runs := !m.spec.Job() || isBumped(m.key())
-		if m.key() != b.key() && runs && slices.Contains(reconcile.DatabasesOf(f.v, b.stack, m.spec), database) {
+		if m.key() != b.key() && runs && slices.Contains(migration.DatabasesOf(f.v, b.stack, m.spec), database) {
 			return m.key() + " also uses " + database
 		}
 	}
@@ -239,7 +240,7 @@ func describeLeftByRollback(v *state.View, op *Operation) string {
 		}
 	}
 	_, rel := applied(v, op.Stack)
-	if left := reconcile.DescribeUnrestored(&rel.Stack, newer, op.volumes()); left != "" {
+	if left := migration.DescribeUnrestored(&rel.Stack, newer, op.volumes()); left != "" {
 		return "the rollback leaves " + left
 	}
 	return ""

@@ -6,7 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/data"
+	"github.com/gitopsd/gitopsd/reconcile/migration"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -44,7 +45,7 @@ func whyNotMember(v *state.View, key, node string, targets []CheckpointTarget) s
 
 // mayHoldSocket reports whether a mount is a writable directory of the host that no checkpoint searches.
 func mayHoldSocket(m manifest.Mount) bool {
-	return m.Kind == manifest.MountBind && !m.ReadOnly && reconcile.IsSystemPath(m.Source)
+	return m.Kind == manifest.MountBind && !m.ReadOnly && data.IsSystem(m.Source)
 }
 
 // SoleTaskOf returns the only task of a service, or the zero value.
@@ -60,7 +61,7 @@ func SoleTaskOf(v *state.View, key string) (sole state.Task) {
 
 // UnitOf returns the tasks of the databases that may form a unit with a new task.
 func UnitOf(v *state.View, t state.Task, targets []CheckpointTarget) (members []state.Task) {
-	for _, key := range reconcile.DatabasesOf(v, t.Stack, v.ServiceSpec(t.Spec)) {
+	for _, key := range migration.DatabasesOf(v, t.Stack, v.ServiceSpec(t.Spec)) {
 		if v.Format >= state.MachinesFormat && whyNotMember(v, key, t.Node, targets) == "" {
 			members = append(members, SoleTaskOf(v, key))
 		}
@@ -113,7 +114,7 @@ func WithheldPorts(v *state.View, t state.Task) (ports []uint16, admitted []stat
 func IsProxy(v *state.View, t state.Task) bool {
 	for _, e := range state.Sites.All(v) {
 		if e.Value.Proxy == t.Key() && e.Value.Good != "" {
-			return len(reconcile.DatabasesOf(v, t.Stack, v.ServiceSpec(t.Spec))) == 0
+			return len(migration.DatabasesOf(v, t.Stack, v.ServiceSpec(t.Spec))) == 0
 		}
 	}
 	return false

@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/disk/hostpath"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/migration"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -63,7 +63,7 @@ func IsSpareCheckpoint(v *state.View, c *state.Copy) bool {
 			hashes = append(hashes, e.Value.Stable)
 		}
 		for _, hash := range hashes {
-			if needed := reconcile.CheckpointLeftBy(v, c.Stack, v.ServiceSpec(hash)); needed != nil && needed.ID == c.ID {
+			if needed := migration.CheckpointLeftBy(v, c.Stack, v.ServiceSpec(hash)); needed != nil && needed.ID == c.ID {
 				return false
 			}
 		}
@@ -88,7 +88,7 @@ func LackingParts(v *state.View, id string) (lacks []string) {
 	if len(parts) == 0 {
 		return nil
 	}
-	return reconcile.CheckpointLacks(v, parts[0].Stack, nil, parts)
+	return migration.Lacks(v, parts[0].Stack, nil, parts)
 }
 
 // findLacks describes the data that newer images have used, and without which a rollback is incomplete.
@@ -113,7 +113,7 @@ func findLacks(v *state.View, op *Operation, target state.Outcome) []string {
 	}
 	for _, name := range old.Value.Names() {
 		spec := v.ServiceSpec(old.Value.Services[name])
-		if current := op.Images[name]; current == "" || current == imagesOf(spec) || reconcile.IsPlainProxy(spec) {
+		if current := op.Images[name]; current == "" || current == imagesOf(spec) || migration.IsPlainProxy(spec) {
 			continue
 		}
 		updated = append(updated, spec)
@@ -123,7 +123,7 @@ func findLacks(v *state.View, op *Operation, target state.Outcome) []string {
 			}
 		}
 	}
-	return reconcile.CheckpointLacks(v, op.Stack, updated, parts)
+	return migration.Lacks(v, op.Stack, updated, parts)
 }
 
 // unrestoredPart says why a rollback leaves a volume as it is. wasDue is set if its service gets checkpoints.
@@ -146,7 +146,7 @@ func unrestoredPart(t CheckpointTarget, records []state.Copy, wasDue bool) state
 // RestoreWarnings says what the restore of a copy costs, apart from the newer writes of its own stack.
 func RestoreWarnings(v *state.View, c *state.Copy) (warnings []string) {
 	key := state.ServiceKey(c.Stack, c.Service)
-	if others := reconcile.OtherWriters(v, key); others != "" && c.Kind != state.CopyContainer {
+	if others := migration.OtherWriters(v, key); others != "" && c.Kind != state.CopyContainer {
 		warnings = append(warnings, "this stops "+key+" and also sets aside the writes of "+others)
 	}
 	if c.HasUnloggedTables {

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -224,7 +224,7 @@ type Report struct {
 func Key(vol state.Volume) string { return state.VolumeKey(vol.Node, vol.Kind, vol.Name) }
 
 // Create returns the change that queues an operation.
-func Create(op Operation, now reconcile.Now) state.Change {
+func Create(op Operation, now plan.Now) state.Change {
 	op.Phase, op.Started, op.Created, op.Since = Queued, now.Wall.UTC(), now.Log, now.Log
 	return Operations.Put(op.ID, 0, op)
 }

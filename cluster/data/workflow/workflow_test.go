@@ -10,8 +10,12 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/fixtures/scenario"
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -21,7 +25,7 @@ type world struct {
 	*testing.T
 	state         *state.State
 	format        int // of the log
-	now           reconcile.Now
+	now           plan.Now
 	policy        manifest.Backup
 	fails, hangs  Phase
 	crashingImage string // besides those with the tag crash
@@ -53,7 +57,7 @@ func newWorldInFormat(t *testing.T, format int, policy manifest.Backup, text str
 		policy.Consistency = manifest.ConsistencyStopped
 	}
 	w := &world{T: t, state: state.New(), format: format, policy: policy,
-		now: reconcile.Now{Log: start, Wall: start, Calendar: daily{}}}
+		now: plan.Now{Log: start, Wall: start, Calendar: daily{}}}
 	w.apply(state.Item{state.Set("git", state.Source{Name: "git", Yes: true}),
 		Repositories.Set("nas", api.Repository{})})
 	w.setNode(1, state.Active)
@@ -103,7 +107,7 @@ func (w *world) push(commit, text string) {
 	src, _ := w.view().Sources.Get("git")
 	src.Value.Approved = in.Bundle.Revision.Commit
 	w.apply(state.Item{state.Set("git", src.Value)})
-	w.apply(reconcile.Accept(w.view(), in).Items...)
+	w.apply(accept.Revision(w.view(), in).Items...)
 	w.run(0)
 }
 
@@ -168,8 +172,8 @@ func (w *world) runAgents() {
 		op := &e.Value
 		if op.Phase == RollingBack && w.hangs != RollingBack && !op.IsRolledBack(w.view()) {
 			st, _ := w.view().Stacks.Get("shop")
-			reconcile.Follow(&st.Value, *op.Rollback, w.now.Log)
-			st.Value.Pinned = &state.Reason{ID: reconcile.ReasonPinned}
+			deployment.Follow(&st.Value, *op.Rollback, w.now.Log)
+			st.Value.Pinned = &state.Reason{ID: plan.ReasonPinned}
 			w.apply(state.Item{state.Set("shop", st.Value)})
 		}
 		for _, node := range op.pending(w.view()) {
@@ -209,9 +213,9 @@ func (w *world) start(op Operation) {
 }
 
 // expect checks the trace since the last call, and the health of the stack.
-func (w *world) expect(trace string, health reconcile.Health) {
+func (w *world) expect(trace string, health status.Health) {
 	w.Helper()
-	st, _ := reconcile.StatusOf(w.view(), "shop")
+	st, _ := status.OfStack(w.view(), "shop")
 	if got := strings.Join(w.trace, " "); got != trace || st.Health != health {
 		w.Errorf("got %q, %s (%v); want %q, %s", got, st.Health, st.Reasons, trace, health)
 	}
@@ -233,13 +237,13 @@ func TestHoldsHaveIndependentOwnersAndNoDeadline(t *testing.T) {
 	version := w.view().Index
 	w.run(0)
 	w.start(Operation{Kind: Backup})
-	w.expect("snapshotting", reconcile.Suspended)
+	w.expect("snapshotting", status.Suspended)
 	w.push("b", "shop\n  db db:1 volume=data\n  web web:2 rollout-deadline=5m\n  seed seed:1 job")
 	w.run(time.Hour)
-	w.expect("", reconcile.Suspended)
+	w.expect("", status.Suspended)
 	w.apply(state.Item{state.Holds.Delete("shop/user", version)})
 	w.run(0)
-	w.expect("db:1 web:2", reconcile.Healthy)
+	w.expect("db:1 web:2", status.Healthy)
 }
 
 func TestStoppedServiceStartsAgain(t *testing.T) {
@@ -248,14 +252,14 @@ func TestStoppedServiceStartsAgain(t *testing.T) {
 	for phase, trace := range map[Phase]string{Preparing: "preparing", Snapshotting: "preparing snapshotting db:1"} {
 		w.fails = phase
 		w.start(Operation{Kind: Backup})
-		w.expect(trace, reconcile.Healthy)
+		w.expect(trace, status.Healthy)
 		w.expectNotice(ReasonBackup)
 	}
 	w.fails, w.hangs = "", Snapshotting
 	w.start(Operation{Kind: Backup})
-	w.expect("preparing", reconcile.Suspended)
+	w.expect("preparing", status.Suspended)
 	w.run(time.Hour)
-	w.expect("db:1", reconcile.Healthy)
+	w.expect("db:1", status.Healthy)
 	w.hangs = ""
 	w.start(Operation{Kind: Backup})
 	w.expectNotice("")
@@ -281,7 +285,7 @@ func TestScheduleRunsOnceAndStopsOneReplicaAtATime(t *testing.T) {
 	w.expectNotice(ReasonOverdue)
 	w.run(72 * time.Hour)
 	w.run(time.Hour)
-	w.expect("preparing snapshotting db:1 preparing snapshotting db:1 snapshotting", reconcile.Healthy)
+	w.expect("preparing snapshotting db:1 preparing snapshotting db:1 snapshotting", status.Healthy)
 	w.expectNotice("")
 	w.push("b", "shop\n  web web:1")
 	for key, e := range w.view().Volumes.All() { // the last results stay as long as their volumes
@@ -296,28 +300,25 @@ func TestUpdateOfAPartlyDeployedStackTakesASnapshot(t *testing.T) {
 	policy := manifest.Backup{BeforeUpdate: true, Consistency: manifest.ConsistencyLive}
 	w := newWorld(t, policy, shop+"\n  big big:1 reserve=64GiB")
 	w.push("b", strings.ReplaceAll(shop, "db:1", "db:2"))
-	w.expect("snapshotting db:2", reconcile.Healthy)
+	w.expect("snapshotting db:2", status.Healthy)
 }
 
 func TestUpdateWaitsForItsSnapshot(t *testing.T) {
 	w := newWorld(t, manifest.Backup{BeforeUpdate: true, Consistency: manifest.ConsistencyLive}, shop)
 	w.push("b", shop+" env.A=1")
-	w.expect("web:1", reconcile.Healthy)
+	w.expect("web:1", status.Healthy)
 	w.fails = Snapshotting
 	w.push("c", strings.ReplaceAll(shop, "web:1", "web:2"))
-	w.expect("snapshotting", reconcile.Progressing)
+	w.expect("snapshotting", status.Progressing)
 	w.fails = ""
 	w.run(retryDelay)
-	w.expect("snapshotting web:2", reconcile.Healthy)
+	w.expect("snapshotting web:2", status.Healthy)
 
 	w.hangs = Snapshotting
-	moved := []reconcile.ImageRef{{Service: "db", Container: "db", Image: "db:1", Digest: "sha256:new"}}
-	items, _ := reconcile.Refresh(w.view(), "shop", moved, w.now.Log)
-	w.apply(items...)
-	w.run(0)
+	w.refresh("db", "new")
 	w.hangs = ""
 	w.run(0)
-	w.expect("snapshotting db:1", reconcile.Healthy)
+	w.expect("snapshotting db:1", status.Healthy)
 }
 
 func TestRollbackNeverStartsTheNewImageOnRestoredData(t *testing.T) {
@@ -327,7 +328,7 @@ func TestRollbackNeverStartsTheNewImageOnRestoredData(t *testing.T) {
 	w := newWorld(t, manifest.Backup{BeforeUpdate: true, Consistency: manifest.ConsistencyLive}, version(1))
 	w.push("b", version(2))
 	w.push("c", version(3))
-	w.expect("snapshotting migrate:2 db:2 snapshotting migrate:3 db:3", reconcile.Healthy)
+	w.expect("snapshotting migrate:2 db:2 snapshotting migrate:3 db:3", status.Healthy)
 	op, plan, err := PlanRollback(w.view(), "shop", "a")
 	w.must(err)
 	first := sorted(w.view(), points, "")[0]
@@ -335,7 +336,7 @@ func TestRollbackNeverStartsTheNewImageOnRestoredData(t *testing.T) {
 		t.Errorf("chose %+v with %v", plan, op.Parts[0].Images)
 	}
 	w.start(op)
-	w.expect("preparing swapping db:1 migrate:1", reconcile.Healthy)
+	w.expect("preparing swapping db:1 migrate:1", status.Healthy)
 	w.apply(state.Item{points.Delete("shop/"+plan.Backup, first.Version)})
 	if _, plan, err = PlanRollback(w.view(), "shop", "a"); err == nil {
 		t.Errorf("offered data that a newer image has changed: %+v", plan)
@@ -351,7 +352,7 @@ func TestDumpLoadsWithoutClientsAndRevertsOnFailure(t *testing.T) {
 	} {
 		w.fails = phase
 		w.start(Operation{Kind: Restore})
-		w.expect(trace, reconcile.Healthy)
+		w.expect(trace, status.Healthy)
 	}
 }
 
@@ -383,7 +384,7 @@ func TestPruningWaitsForALastSnapshot(t *testing.T) {
 		expect("while the snapshot fails", true, true)
 		w.push("c", settings+shop)
 		expect("after a revert", false, false)
-		if st, _ := reconcile.StatusOf(w.view(), "shop"); st.Health != reconcile.Healthy {
+		if st, _ := status.OfStack(w.view(), "shop"); st.Health != status.Healthy {
 			t.Errorf("%q: after a revert, the stack is %s: %v", next, st.Health, st.Reasons)
 		}
 		w.push("d", settings+next)
@@ -424,7 +425,7 @@ func TestMove(t *testing.T) {
 			}
 			got = fmt.Sprint("moved ", moved)
 			w.trace = slices.DeleteFunc(w.trace, func(s string) bool { return s == "x:1" })
-			w.expect("preparing syncing db:1", reconcile.Healthy)
+			w.expect("preparing syncing db:1", status.Healthy)
 		}
 		if !strings.Contains(got, want) {
 			t.Errorf("%s: got %q, want %q", services, got, want)
@@ -471,7 +472,7 @@ func TestAFailedBackupSaysHowToEndItsNotice(t *testing.T) {
 	w := newWorld(t, manifest.Backup{}, shop)
 	w.fails = Preparing
 	w.start(Operation{Kind: Backup})
-	w.expect("preparing", reconcile.Healthy)
+	w.expect("preparing", status.Healthy)
 	if got := Notices(w.view(), w.now)[0]; !strings.Contains(got.Next, "`gitopsctl volume backup shop`") {
 		t.Errorf("got %v", got)
 	}

@@ -13,9 +13,9 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/cluster/deploy/diff"
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
-	"github.com/gitopsd/gitopsd/cluster/worker"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -29,14 +29,14 @@ const (
 	maxSweepPause = 2 * time.Minute
 )
 
-// recorder keeps this node's [reconcile.Written] records current.
+// recorder keeps this node's [volumes.Written] records current.
 type recorder struct{ feature.Host }
 
 func (r recorder) run(ctx context.Context, _ control.State) error {
 	work := periodic.Work{Name: "written-files", Delay: sweepInterval}
 	return work.Run(ctx, func(ctx context.Context, _ *state.View) (time.Duration, error) {
 		took, err := r.record(ctx)
-		if err != nil && !errors.Is(err, worker.ErrUnavailable) && ctx.Err() == nil {
+		if err != nil && !errors.Is(err, runtime.ErrUnavailable) && ctx.Err() == nil {
 			r.Logger.Warn("failed to check written repository files; retrying", "err", err)
 		}
 		return min(max(sweepInterval, sweepPause*took), maxSweepPause).Truncate(sweepInterval), nil
@@ -54,10 +54,10 @@ func (r recorder) record(ctx context.Context) (took time.Duration, err error) {
 }
 
 // changes returns what makes the records equal to all. If that list is incomplete, no record is deleted.
-func (r recorder) changes(all []reconcile.WrittenFiles, isComplete bool) (items []state.Item) {
-	v, records, found := r.View(), reconcile.Written.OnNode(r.ID), map[string]bool{}
+func (r recorder) changes(all []volumes.WrittenFiles, isComplete bool) (items []state.Item) {
+	v, records, found := r.View(), volumes.Written.OnNode(r.ID), map[string]bool{}
 	for _, files := range all {
-		name := reconcile.WrittenName(files.Stack, files.Source)
+		name := volumes.WrittenName(files.Stack, files.Source)
 		found[name] = true
 		if !records.Has(v, name, files) {
 			items = append(items, state.Item{records.Set(name, files)})
@@ -72,7 +72,7 @@ func (r recorder) changes(all []reconcile.WrittenFiles, isComplete bool) (items 
 }
 
 func writtenNotices(v *state.View) (out []api.Notice) {
-	for node, files := range reconcile.WrittenTo(v, "") {
+	for node, files := range volumes.WrittenTo(v, "") {
 		if v.Stacks.Ref(files.Stack) == nil {
 			continue
 		}
@@ -106,7 +106,7 @@ func writtenNotices(v *state.View) (out []api.Notice) {
 		if len(texts) > 0 && len(here) > 0 {
 			action := "see `gitopsctl diff " + files.Stack + "`"
 			if len(files.EditedBinary) == 0 {
-				action += "; to discard the edits, run `gitopsctl volume reset " + state.ShellWord(volume) + "`"
+				action += "; to discard the edits, run `gitopsctl volume reset " + manifest.ShellWord(volume) + "`"
 			}
 			add(ReasonEdited, api.SeverityInfo, here[0], action, "committed files of %s were edited on %s, including %s",
 				files.Source, name, strings.Join(texts, ", "))
@@ -114,7 +114,7 @@ func writtenNotices(v *state.View) (out []api.Notice) {
 		switch {
 		case len(here)+len(away) == 0 && !mountsSource(v, files):
 			add(diff.ReasonLeftBehind, api.SeverityInfo, "", "take what you need from "+files.Path+" on "+name+
-				", then run `gitopsctl volume rm "+state.ShellWord(volume)+"`",
+				", then run `gitopsctl volume rm "+manifest.ShellWord(volume)+"`",
 				"the files that were written to %s on %s are no longer mounted", files.Source, name)
 		case len(away) > 0:
 			service := away[0]
@@ -130,7 +130,7 @@ func writtenNotices(v *state.View) (out []api.Notice) {
 }
 
 // volumeOf returns how commands refer to the volume of written files, or "" if it has been moved or forgotten.
-func volumeOf(v *state.View, node string, files reconcile.WrittenFiles) (ref string) {
+func volumeOf(v *state.View, node string, files volumes.WrittenFiles) (ref string) {
 	name, namesakes := files.Stack+"/"+files.Source, 0
 	for key, e := range v.Volumes.All() {
 		if e.Value.Name != name {
@@ -148,7 +148,7 @@ func volumeOf(v *state.View, node string, files reconcile.WrittenFiles) (ref str
 }
 
 // usersOf returns the services whose running tasks mount a path on a node, and on other nodes.
-func usersOf(v *state.View, node string, files reconcile.WrittenFiles) (here, away []string) {
+func usersOf(v *state.View, node string, files volumes.WrittenFiles) (here, away []string) {
 	for id, e := range v.Tasks.Below(files.Stack + "/") {
 		t := &e.Value
 		if r, _ := v.Reports.Get(id); t.Desired != state.DesiredRun || !r.Value.Running() || !hasWorkCopy(v, t.Spec, files.Source) {
@@ -163,7 +163,7 @@ func usersOf(v *state.View, node string, files reconcile.WrittenFiles) (here, aw
 	return here, away
 }
 
-func mountsSource(v *state.View, files reconcile.WrittenFiles) bool {
+func mountsSource(v *state.View, files volumes.WrittenFiles) bool {
 	for _, e := range v.Services.Below(files.Stack + "/") {
 		if hasWorkCopy(v, e.Value.Target, files.Source) {
 			return true

@@ -13,8 +13,9 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/cluster/control/peer"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -47,7 +48,7 @@ func New(host feature.Host) feature.Feature {
 
 // Refresh has the reachable nodes of the matching tasks record their writes, and waits until this node has the records.
 func Refresh(ctx context.Context, host feature.Host, matches func(*state.Task) bool) error {
-	v, nodes := host.View(), map[string]bool{}
+	v, asked := host.View(), map[string]bool{}
 	if v.Format < state.WorkCopyVolumeFormat {
 		return nil
 	}
@@ -56,13 +57,13 @@ func Refresh(ctx context.Context, host feature.Host, matches func(*state.Task) b
 	}
 	for _, e := range v.Tasks.All() {
 		t := &e.Value
-		if matches(t) && slices.ContainsFunc(v.ServiceSpec(t.Spec).Containers, mayWrite) && !reconcile.IsNodeLost(v, t.Node) {
-			nodes[t.Node] = true
+		if matches(t) && slices.ContainsFunc(v.ServiceSpec(t.Spec).Containers, mayWrite) && !nodes.IsLost(v, t.Node) {
+			asked[t.Node] = true
 		}
 	}
 	var errs []error
 	ask := func(node string) (api.Result, error) { return recorder{host}.ask(ctx, node, api.WorkCopyRequest{}) }
-	for _, a := range peer.Each(v, state.Keys(nodes), ask) {
+	for _, a := range peer.Each(v, state.Keys(asked), ask) {
 		if a.Err != nil {
 			errs = append(errs, fmt.Errorf("ask %s for its written repository mounts: %w", v.NodeName(a.ID), a.Err))
 		}
@@ -104,7 +105,7 @@ func (r recorder) reset(ctx context.Context, req feature.Request, _ struct{}) (a
 	if !e.Value.Kind.IsWorkCopy() {
 		return api.Result{}, api.Invalidf("only a volume of the kind checkout has committed files; see `gitopsctl volume ls`")
 	}
-	if c := reconcile.FindConflict(v, reconcile.VolumeChoose, "", e.Value); c != nil {
+	if c := volumes.FindConflict(v, volumes.VolumeChoose, "", e.Value); c != nil {
 		return api.Result{}, api.Conflictf("volume %s is busy: %s", e.Value.Name, c)
 	}
 	res, err := r.ask(ctx, e.Value.Node, api.WorkCopyRequest{Reset: req.Volume})

@@ -1,7 +1,7 @@
 // Package admission turns commits into accepted releases.
 //
 // A revision is fetched and rendered, hardened, and reviewed by policy. Its files are replicated
-// and its secrets sealed, and reconcile.Accept then computes the state changes. Only the last steps
+// and its secrets sealed, and accept.Revision then computes the state changes. Only the last steps
 // run in the leader's decision loop, so a slow Git server or registry does not delay scheduling.
 //
 // Policy is evaluated at two gates: the revision gate checks what a stack would be, and the plan
@@ -23,10 +23,11 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/control/transfer"
 	"github.com/gitopsd/gitopsd/cluster/control/vault"
+	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/cluster/store/blob"
-	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/policy"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/accept"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -43,24 +44,24 @@ type Config struct {
 	ID         string
 	Sources    Sources
 	Blobs      *blob.Store
-	Files      *replication.Files
-	Secrets    *secrets.Vault
-	Images     worker.Images
-	PeerImages worker.Peers   // nil on a standalone node
+	Files      *transfer.Files
+	Secrets    *vault.Vault
+	Images     runtime.Images
+	PeerImages runtime.Peers  // nil on a standalone node
 	Policy     *policy.Engine // applies while there is no policy source
 	Harden     policy.Defaults
 	Initial    []Source // sources that the first leader adds
 	Now        func() time.Time
 	Logger     *slog.Logger
 	// UndoNotes returns [api.Preview.Checkpoints]. It may be nil.
-	UndoNotes func(context.Context, *manifest.Bundle, []reconcile.Step) []string
+	UndoNotes func(context.Context, *manifest.Bundle, []plan.Step) []string
 	// BackupWarnings names the data that a revision would no longer back up. It may be nil.
 	BackupWarnings func(*state.View, *manifest.Bundle) []manifest.Problem
 	// AskNodes brings the records of what a source's tasks have written up to date. It may be nil.
 	AskNodes func(ctx context.Context, source string)
-	// LookAtDisks returns [reconcile.Intake.Mounts] for a revision. It may be nil.
-	LookAtDisks func(context.Context, *manifest.Bundle, map[string]reconcile.Review) mountFindings
-	// LookAtHosts returns [reconcile.Intake.LookAtHosts]. It may be nil.
+	// LookAtDisks returns [accept.Intake.Mounts] for a revision. It may be nil.
+	LookAtDisks func(context.Context, *manifest.Bundle, map[string]accept.Review) mountFindings
+	// LookAtHosts returns [accept.Intake.LookAtHosts]. It may be nil.
 	LookAtHosts func(context.Context) func(state.HostLook) state.HostLook
 }
 
@@ -80,7 +81,7 @@ type Reviewer struct {
 // NewReviewer returns the reviewer of a node.
 func NewReviewer(s control.State, cfg Config) *Reviewer {
 	rv := &Reviewer{State: s, cfg: cfg}
-	rv.described.configs = map[string]worker.ImageConfig{}
+	rv.described.configs = map[string]runtime.ImageConfig{}
 	rv.described.hubAsked = map[string]time.Time{}
 	rv.local.Store(cfg.Policy)
 	_, hasPolicySource := PolicySource(s.View())

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/gitopsd/gitopsd/cluster/worker"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/cluster/runtime"
+	"github.com/gitopsd/gitopsd/reconcile/images"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/team"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -28,7 +28,7 @@ func (rv *Reviewer) buildUnpullable(ctx context.Context, src Source, rev manifes
 	var mu sync.Mutex
 	var unpullable []manifest.Buildable
 	forEachLookup(ctx, candidates, func(ctx context.Context, b manifest.Buildable, _ bool) {
-		if !rv.canPull(worker.PullAs(ctx, team.Scope{Source: src.Name, Stack: b.Stack}), b) {
+		if !rv.canPull(runtime.PullAs(ctx, team.Scope{Source: src.Name, Stack: b.Stack}), b) {
 			mu.Lock()
 			defer mu.Unlock()
 			unpullable = append(unpullable, b)
@@ -72,7 +72,7 @@ func (rv *Reviewer) canPull(ctx context.Context, b manifest.Buildable) bool {
 func isPulled(v *state.View, b manifest.Buildable) bool {
 	c := &manifest.Container{Name: b.Service, Image: b.Image, Platform: b.Platform}
 	for key := range v.Services.Below(b.Stack + "/") { // it may have joined another service
-		if reconcile.PinnedDigest(v, b.Stack, key[len(b.Stack)+1:], c) != "" {
+		if images.PinnedDigest(v, b.Stack, key[len(b.Stack)+1:], c) != "" {
 			return true
 		}
 	}

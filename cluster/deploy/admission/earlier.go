@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -61,7 +61,7 @@ func (rv *Reviewer) RenderEarlier(ctx context.Context, stack *state.Stack, prefi
 	if err != nil {
 		return nil, err
 	}
-	b = reconcile.CarryOver(v, b, v.Readable(rv.cfg.ID))
+	b = accept.CarryOver(v, b, v.Readable(rv.cfg.ID))
 	if err := rv.storeBlobs(loaded); err != nil {
 		return nil, err
 	}

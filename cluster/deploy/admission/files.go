@@ -9,7 +9,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/gc"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -81,7 +81,7 @@ func (p *Pipeline) RetainPendingFiles(ctx context.Context) error {
 		return err
 	}
 	named := map[string]bool{}
-	for _, digest := range reconcile.Blobs(p.View()) {
+	for _, digest := range gc.Blobs(p.View()) {
 		named[digest] = true
 	}
 	var errs []error

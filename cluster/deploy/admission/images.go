@@ -12,9 +12,10 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/policy"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/accept"
+	"github.com/gitopsd/gitopsd/reconcile/images"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/team"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -69,10 +70,10 @@ func (rv *Reviewer) findImages(
 	if !engine.ReadsImages(st) {
 		return found
 	}
-	for _, choice := range reconcile.ChooseImages(v, st) {
+	for _, choice := range images.Choose(v, st) {
 		c := choice.Container
 		if c.Image == manifest.ScratchImage {
-			found.users[c.Image] = worker.ScratchUser
+			found.users[c.Image] = runtime.ScratchUser
 			continue
 		}
 		query := imageQuery{ref: c.Image, platform: c.Platform, digest: choice.Digest}
@@ -138,7 +139,7 @@ func (rv *Reviewer) knownUser(stack, key string) (user string, isKnown bool) {
 }
 
 // remember caches the user of an image, which never changes for its digest.
-func (rv *Reviewer) remember(q imageQuery, img worker.Image) imageInfo {
+func (rv *Reviewer) remember(q imageQuery, img runtime.Image) imageInfo {
 	info := imageInfo{digest: cmp.Or(q.digest, img.Digest), user: img.Config.User}
 	if info.digest != "" {
 		rv.users.Store(info.digest+q.platform, info.user)
@@ -188,7 +189,7 @@ func (rv *Reviewer) imageReaders(ctx context.Context, engine *policy.Engine, in 
 	if err != nil {
 		return nil, err
 	}
-	for _, st := range reconcile.CarryOver(v, sealed, v.Readable(rv.cfg.ID)).Stacks {
+	for _, st := range accept.CarryOver(v, sealed, v.Readable(rv.cfg.ID)).Stacks {
 		if !engine.ReadsImages(&st) {
 			continue
 		}
@@ -206,7 +207,7 @@ func (rv *Reviewer) lookUp(
 ) {
 	var mu sync.Mutex
 	forEachLookup(ctx, stacks, func(ctx context.Context, query imageQuery, names []string) {
-		ctx = worker.PullAs(ctx, team.Scope{Source: source, Stack: names[0]})
+		ctx = runtime.PullAs(ctx, team.Scope{Source: source, Stack: names[0]})
 		var d imageInfo
 		switch img, err := rv.cfg.Images.Describe(ctx, query.target(), query.platform); {
 		case err == nil:
@@ -318,7 +319,7 @@ func (rv *Reviewer) lookUpPlatforms(ctx context.Context, in, before *revision) {
 
 // pinReviewedImages pins the digests that policy reviewed, so that moving a tag cannot bypass the
 // review.
-func (rv *Reviewer) pinReviewedImages(ctx context.Context, v *state.View, input reconcile.Intake, in *revision) (items []state.Item) {
+func (rv *Reviewer) pinReviewedImages(ctx context.Context, v *state.View, input accept.Intake, in *revision) (items []state.Item) {
 	for i := range input.Bundle.Stacks {
 		st := &input.Bundle.Stacks[i]
 		if _, isRead := in.users[st.Name]; !isRead || input.Unchanged[st.Name] || input.Reviews[st.Name].Deny {

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/control"
-	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -16,23 +16,23 @@ import (
 
 // fakeImages has the imported image here:1, and records registry lookups.
 type fakeImages struct {
-	worker.Images
+	runtime.Images
 	mu      sync.Mutex
 	lookups []string
 }
 
-func (f *fakeImages) Local(_ context.Context, ref, _ string) (worker.Image, error) {
+func (f *fakeImages) Local(_ context.Context, ref, _ string) (runtime.Image, error) {
 	if ref != "here:1" {
-		return worker.Image{}, worker.ErrNotFound
+		return runtime.Image{}, runtime.ErrNotFound
 	}
-	return worker.Image{Imported: true, Config: worker.ImageConfig{User: "1"}}, nil
+	return runtime.Image{Imported: true, Config: runtime.ImageConfig{User: "1"}}, nil
 }
 
-func (f *fakeImages) Describe(_ context.Context, ref, _ string) (worker.Image, error) {
+func (f *fakeImages) Describe(_ context.Context, ref, _ string) (runtime.Image, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.lookups = append(f.lookups, ref)
-	return worker.Image{}, worker.ErrNotFound
+	return runtime.Image{}, runtime.ErrNotFound
 }
 
 type emptyState struct{ control.State }

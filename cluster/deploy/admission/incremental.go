@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/policy"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -78,15 +78,15 @@ func (in *revision) canReuseVerdict(before *revision, name string) bool {
 	return len(r.Findings) == 0 || (before.stacks[name] == in.stacks[name] && !before.unresolved)
 }
 
-// acceptance records an input for which reconcile.Accept had nothing left to change.
+// acceptance records an input for which accept.Revision had nothing left to change.
 type acceptance struct {
 	revision *revision
-	input    reconcile.Intake
+	input    accept.Intake
 	stacks   state.Table[state.Stack]
 }
 
 // newAcceptance returns nil if the revision was held back as a whole.
-func newAcceptance(v *state.View, in *revision, input reconcile.Intake) *acceptance {
+func newAcceptance(v *state.View, in *revision, input accept.Intake) *acceptance {
 	e, _ := v.Sources.Get(input.Source)
 	if e.Value.Accepted != input.Bundle.Revision || len(e.Value.Waiting) > 0 || e.Value.Trouble != nil {
 		return nil
@@ -96,9 +96,9 @@ func newAcceptance(v *state.View, in *revision, input reconcile.Intake) *accepta
 	return &acceptance{revision: in, input: input, stacks: v.Stacks}
 }
 
-// unchangedStacks returns the stacks that reconcile.Accept can skip, because their input is the
+// unchangedStacks returns the stacks that accept.Revision can skip, because their input is the
 // same as last time and is still applied. The acceptance may be nil.
-func (a *acceptance) unchangedStacks(v *state.View, in *revision, input reconcile.Intake) map[string]bool {
+func (a *acceptance) unchangedStacks(v *state.View, in *revision, input accept.Intake) map[string]bool {
 	if a == nil || a.input.Format != input.Format {
 		return nil
 	}
@@ -143,7 +143,7 @@ func isStillApplied(before, now *state.Entry[state.Stack], source string) bool {
 	return isActive && st.Wanted.Release == before.Value.Wanted.Release && st.Applied.Release == st.Wanted.Release
 }
 
-func isSameReview(a, b reconcile.Review) bool {
+func isSameReview(a, b accept.Review) bool {
 	sameVerdict := a.Deny == b.Deny && a.Policy == b.Policy && a.Until.Equal(b.Until)
 	return sameVerdict && slices.Equal(a.Findings, b.Findings)
 }

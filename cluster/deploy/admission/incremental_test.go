@@ -9,7 +9,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/fixtures/scenario"
 	"github.com/gitopsd/gitopsd/policy"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -62,12 +62,12 @@ func TestIncrementalAcceptanceEqualsFull(t *testing.T) {
 		}
 		b.Stacks[0].Secrets = []manifest.Secret{{Name: "s", Ref: step.secretRef}}
 		input.Reviews = before.reviews
-		full := reconcile.Accept(s.View(), input)
+		full := accept.Revision(s.View(), input)
 		input.Unchanged = last.unchangedStacks(s.View(), before, input)
 		if got := strings.Join(state.Keys(input.Unchanged), " "); got != step.skipped {
 			t.Errorf("step %d skips %q, want %q", i, got, step.skipped)
 		}
-		if got := reconcile.Accept(s.View(), input); !reflect.DeepEqual(got.Items, full.Items) {
+		if got := accept.Revision(s.View(), input); !reflect.DeepEqual(got.Items, full.Items) {
 			t.Errorf("step %d plans %v, want %v", i, got.Steps, full.Steps)
 		}
 		apply(full.Items...)

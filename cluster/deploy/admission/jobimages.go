@@ -12,7 +12,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/control/vault"
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
-	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/team"
 )
@@ -93,7 +93,7 @@ func unpulledJobImages(v *state.View) (images []jobImage) {
 		}
 		stack, _, _ := strings.Cut(key, "/")
 		for _, image := range newImages(v, stack, &spec.Value.Service) {
-			login, _, _ := secrets.FindLogin(v, secrets.RegistryOf(image.ref), team.ScopeOfStack(v, stack))
+			login, _, _ := vault.FindLogin(v, vault.RegistryOf(image.ref), team.ScopeOfStack(v, stack))
 			images = append(images, jobImage{image, spec.Value.Service.Name, login.SetAt.String()})
 		}
 	}
@@ -115,7 +115,7 @@ func (rv *Reviewer) lookUpJobImages(
 	})
 	var mu sync.Mutex
 	forEachLookup(ctx, due, func(ctx context.Context, image jobImage, l jobLookup) {
-		l.warning, l.isDenied = rv.lookUpImage(worker.PullAs(ctx, team.ScopeOfStack(rv.View(), image.stack)), image.plannedImage)
+		l.warning, l.isDenied = rv.lookUpImage(runtime.PullAs(ctx, team.ScopeOfStack(rv.View(), image.stack)), image.plannedImage)
 		l.pause = min(max(2*l.pause, lateImageInterval), maxJobImagePause)
 		l.next = time.Now().Add(l.pause)
 		mu.Lock()
@@ -169,6 +169,6 @@ func jobImageNotices(v *state.View) (notices []api.Notice) {
 
 // mayNodeHaveLogin reports whether the registry has only denied the leader, which cannot try the logins of other nodes.
 func mayNodeHaveLogin(v *state.View, image missingJobImage) bool {
-	_, _, hasLogin := secrets.FindLogin(v, secrets.RegistryOf(image.Image), team.ScopeOfStack(v, image.Stack))
+	_, _, hasLogin := vault.FindLogin(v, vault.RegistryOf(image.Image), team.ScopeOfStack(v, image.Stack))
 	return image.IsDenied && !hasLogin && v.Nodes.Len() > 1
 }

@@ -9,8 +9,9 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/control/vault"
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
-	"github.com/gitopsd/gitopsd/cluster/worker"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/cluster/runtime"
+	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
+	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/team"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -74,14 +75,14 @@ func (rv *Reviewer) RetryLateImages(
 // there are none.
 func findImageRetry(v *state.View, stack string, now time.Time) (imageRetry, []plannedImage) {
 	last := wantedRollback(v, stack)
-	isDenied := last.Reason.ID == worker.ReasonImageDenied
-	if !isDenied && last.Reason.ID != worker.ReasonImageMissing {
+	isDenied := last.Reason.ID == taskrun.ReasonImageDenied
+	if !isDenied && last.Reason.ID != taskrun.ReasonImageMissing {
 		return imageRetry{}, nil
 	}
 	images := imagesToPull(v, stack, last.Release, isDenied)
 	var login time.Time
 	for _, image := range images {
-		stored, _, _ := secrets.FindLogin(v, secrets.RegistryOf(image.ref), team.ScopeOfStack(v, stack))
+		stored, _, _ := vault.FindLogin(v, vault.RegistryOf(image.ref), team.ScopeOfStack(v, stack))
 		if stored.SetAt.After(login) {
 			login = stored.SetAt
 		}
@@ -105,7 +106,7 @@ func wantedRollback(v *state.View, name string) state.Outcome {
 	stack := &e.Value
 	last := stack.Outcome
 	if stack.Pinned != nil {
-		if !reconcile.WentBack(*stack) || len(stack.History) == 0 {
+		if !deployment.WentBack(*stack) || len(stack.History) == 0 {
 			return state.Outcome{}
 		}
 		last = stack.History[0]
@@ -139,7 +140,7 @@ func imagesToPull(v *state.View, stack, hash string, includeInUse bool) (images 
 
 // checkImages returns the warning for the first of a stack's images that is not available, or nil.
 func (rv *Reviewer) checkImages(ctx context.Context, stack string, images []plannedImage) *state.Reason {
-	ctx, cancel := context.WithTimeout(worker.PullAs(ctx, team.ScopeOfStack(rv.View(), stack)), lookupTimeout)
+	ctx, cancel := context.WithTimeout(runtime.PullAs(ctx, team.ScopeOfStack(rv.View(), stack)), lookupTimeout)
 	defer cancel()
 	for _, image := range images {
 		if why := rv.checkImage(ctx, image); why != nil {

@@ -9,6 +9,9 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/accept"
+	"github.com/gitopsd/gitopsd/reconcile/operate"
+	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -53,11 +56,11 @@ func (rv *Reviewer) digestOf(ctx context.Context, spec *manifest.Stack, service 
 }
 
 func denialOf(findings ...[]manifest.Problem) error {
-	review := reconcile.Review{Findings: slices.Concat(findings...)}
+	review := accept.Review{Findings: slices.Concat(findings...)}
 	if !manifest.HasErrors(review.Findings) {
 		return nil
 	}
-	return api.Deniedf(reconcile.ReasonPolicy, "denied by policy: %s", firstError(review))
+	return api.Deniedf(rollout.ReasonPolicy, "denied by policy: %s", firstError(review))
 }
 
 // RenderWithService renders a stack at a commit with one more service enabled, evaluates policy for starting that
@@ -90,7 +93,7 @@ func (rv *Reviewer) RenderWithService(
 	if err != nil {
 		return nil, err
 	}
-	b = reconcile.CarryOver(v, b, v.Readable(rv.cfg.ID))
+	b = accept.CarryOver(v, b, v.Readable(rv.cfg.ID))
 	if err := rv.storeBlobs(loaded); err != nil {
 		return nil, err
 	}
@@ -139,10 +142,10 @@ func (rv *Reviewer) loadWithService(
 
 func (rv *Reviewer) reviewStart(
 	ctx context.Context, spec manifest.Stack, service string, images map[string]imageInfo,
-) (reconcile.Review, error) {
+) (accept.Review, error) {
 	engine, err := rv.activePolicy()
 	if err != nil {
-		return reconcile.Review{}, api.Deniedf(ReasonNoPolicy, "%v", err)
+		return accept.Review{}, api.Deniedf(ReasonNoPolicy, "%v", err)
 	}
 	stack, _ := rv.View().Stacks.Get(spec.Name)
 	start := policy.Item{Action: policy.ActionStart, Stack: spec.Name, Service: service, Cause: policy.CausePerson}
@@ -156,7 +159,7 @@ const ruleLiteralSecrets = "restricted/literal-secrets"
 
 // CheckOverrides returns an error of kind Denied if overrides make a task's container violate policy. What it violates
 // without them does not count, so that a new rule does not keep operators out of what still runs.
-func (rv *Reviewer) CheckOverrides(ctx context.Context, t *state.Task, overrides *reconcile.Overrides) error {
+func (rv *Reviewer) CheckOverrides(ctx context.Context, t *state.Task, overrides *operate.Overrides) error {
 	v := rv.View()
 	spec, isOneOff := v.Rendered(t.Release)
 	if !isOneOff {
@@ -185,7 +188,7 @@ func (rv *Reviewer) CheckOverrides(ctx context.Context, t *state.Task, overrides
 	for _, p := range after.Findings {
 		isNew := isPolicyError(p) || !slices.Contains(before.Findings, p)
 		if p.Severity == manifest.Error && isNew && p.Rule != ruleLiteralSecrets {
-			return api.Deniedf(reconcile.ReasonPolicy, "denied by policy, with the options of this command: %s", p)
+			return api.Deniedf(rollout.ReasonPolicy, "denied by policy, with the options of this command: %s", p)
 		}
 	}
 	return nil

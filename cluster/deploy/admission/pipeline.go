@@ -11,7 +11,8 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control/vault"
 	"github.com/gitopsd/gitopsd/cluster/deploy/localsource"
 	"github.com/gitopsd/gitopsd/policy"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/accept"
+	"github.com/gitopsd/gitopsd/reconcile/compat"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -20,7 +21,7 @@ import (
 // secrets do not render it again.
 type revision struct {
 	loaded  *Loaded
-	reviews map[string]reconcile.Review
+	reviews map[string]accept.Review
 	policy  string // hash of the policy that reviewed it
 	stacks  map[string]*hardenedStack
 	engine  *policy.Engine // compiled policy, for a valid revision of a policy source
@@ -36,8 +37,8 @@ type revision struct {
 	multiPlatform bool                // nodes had different platforms at review time
 	platforms     map[string][]string // known image platforms by service key
 
-	relation reconcile.Relation // relation to the commit earlier
-	earlier  string             // accepted commit when relation was computed
+	relation accept.Relation // relation to the commit earlier
+	earlier  string          // accepted commit when relation was computed
 
 	mounts mountFindings // what the nodes found at the last admission; may be nil
 
@@ -72,7 +73,7 @@ func (p *Pipeline) HandleTip(ctx context.Context, t Tip) error {
 			t.Revision, _, t.Err = p.ResolvePassed(ctx, e.Value, false)
 		}
 		if t.Err == nil {
-			t.Err = p.Admit(secrets.DuringPoll(ctx), e.Value, t.Revision)
+			t.Err = p.Admit(vault.DuringPoll(ctx), e.Value, t.Revision)
 		}
 		if !errors.Is(t.Err, control.ErrConflict) {
 			break
@@ -119,8 +120,8 @@ func (p *Pipeline) Admit(ctx context.Context, s state.Source, rev manifest.Revis
 		if err != nil {
 			return err
 		}
-		isForward := relation == reconcile.RelationFirst || relation == reconcile.RelationSame ||
-			relation == reconcile.RelationForward
+		isForward := relation == accept.RelationFirst || relation == accept.RelationSame ||
+			relation == accept.RelationForward
 		otherIsWaiting := s.Seen != s.Accepted && s.Seen != rev
 		isOtherRef := s.Accepted.Commit != "" && rev.Ref != s.Accepted.Ref // it may have been polled with former settings
 		if !isForward || otherIsWaiting || isOtherRef {
@@ -206,7 +207,7 @@ func (p *Pipeline) prepare(ctx context.Context, s state.Source, rev manifest.Rev
 
 // accept commits the changes that a source's cached revision causes in the current view. It must
 // run in the decision loop.
-func (p *Pipeline) accept(ctx context.Context, source string, relation reconcile.Relation) error {
+func (p *Pipeline) accept(ctx context.Context, source string, relation accept.Relation) error {
 	in := p.revisions[source]
 	if in == nil {
 		return nil
@@ -225,9 +226,9 @@ func (p *Pipeline) accept(ctx context.Context, source string, relation reconcile
 	if err != nil {
 		return err
 	}
-	bundle = reconcile.CarryOver(p.View(), bundle, p.View().Readable(p.cfg.ID))
-	bundle = reconcile.KeepDeployed(p.View(), bundle, !p.compared[source])
-	input := reconcile.Intake{
+	bundle = accept.CarryOver(p.View(), bundle, p.View().Readable(p.cfg.ID))
+	bundle = compat.KeepDeployed(p.View(), bundle, !p.compared[source])
+	input := accept.Intake{
 		Source:    source,
 		Bundle:    bundle,
 		Reviews:   in.reviews,
@@ -251,7 +252,7 @@ func (p *Pipeline) accept(ctx context.Context, source string, relation reconcile
 	delete(p.accepted, source)
 	for {
 		view := p.View()
-		plan := reconcile.Accept(view, input)
+		plan := accept.Revision(view, input)
 		if plan.Empty() {
 			if e, _ := view.Sources.Get(source); e.Value.Omitted.Flags(bundle.Revision.Ref) != "" {
 				return nil // the commit may be the accepted one, but not as it is read now

@@ -15,8 +15,8 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/runtime"
-	"github.com/gitopsd/gitopsd/cluster/worker"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/images"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/team"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -50,23 +50,23 @@ func newComparedImage(c *manifest.Container, digest string) *comparedImage {
 }
 
 // addImageChanges says in each step how its new images differ, and how long its service was down the last time.
-func (rv *Reviewer) addImageChanges(ctx context.Context, v *state.View, b *manifest.Bundle, steps []reconcile.Step) {
-	specs := map[*reconcile.Step]*manifest.Service{}
+func (rv *Reviewer) addImageChanges(ctx context.Context, v *state.View, b *manifest.Bundle, steps []plan.Step) {
+	specs := map[*plan.Step]*manifest.Service{}
 	for i, s := range steps {
 		at := slices.IndexFunc(b.Stacks, func(st manifest.Stack) bool { return st.Name == s.Stack })
-		isUpdate := s.Action == reconcile.ActReplace || s.Action == reconcile.ActUpdate
+		isUpdate := s.Action == plan.ActReplace || s.Action == plan.ActUpdate
 		if rv.cfg.Images != nil && isUpdate && at >= 0 && b.Stacks[at].Service(s.Service) != nil {
 			specs[&steps[i]] = b.Stacks[at].Service(s.Service)
 		}
 	}
-	forEachLookup(ctx, specs, func(ctx context.Context, s *reconcile.Step, spec *manifest.Service) {
-		ctx = worker.PullAs(ctx, team.Scope{Source: b.Source, Stack: s.Stack})
+	forEachLookup(ctx, specs, func(ctx context.Context, s *plan.Step, spec *manifest.Service) {
+		ctx = runtime.PullAs(ctx, team.Scope{Source: b.Source, Stack: s.Stack})
 		svc, _ := v.Services.Get(state.ServiceKey(s.Stack, s.Service))
 		running := v.ServiceSpec(svc.Value.Target)
 		for _, c := range running.StartOrder() {
-			old := newComparedImage(c, reconcile.DigestOf(v, s.Stack, svc.Value.Target, c.Name))
+			old := newComparedImage(c, images.PinOf(v, s.Stack, svc.Value.Target, c.Name))
 			if next := spec.Container(c.Name); next != nil && !next.IsBuilt() && !c.IsBuilt() {
-				rv.addImageChange(ctx, s, old, newComparedImage(next, reconcile.NextDigest(v, s.Stack, spec, next)))
+				rv.addImageChange(ctx, s, old, newComparedImage(next, images.NextDigest(v, s.Stack, spec, next)))
 			}
 			if svc.Value.LastDownSeconds > 0 && c == running.Main() && rv.hasHealthCheck(ctx, old) {
 				s.LastDown = manifest.Duration(time.Duration(svc.Value.LastDownSeconds) * time.Second)
@@ -83,14 +83,14 @@ func (rv *Reviewer) hasHealthCheck(ctx context.Context, c *comparedImage) bool {
 	return hasTest && !health.Disabled || c.Probe != nil || c.Readiness != nil || c.Startup != nil
 }
 
-func (rv *Reviewer) addImageChange(ctx context.Context, s *reconcile.Step, old, next *comparedImage) {
+func (rv *Reviewer) addImageChange(ctx context.Context, s *plan.Step, old, next *comparedImage) {
 	isFailing := func(w state.Reason) bool { return w.ID == api.ReasonImageMissing || w.ID == api.ReasonImageUnchecked }
 	// Otherwise the author of a pull request could read the settings of any private image.
 	isComparable := old.repository == next.repository && old.digest != "" && !slices.ContainsFunc(s.Warnings, isFailing)
 	if isComparable && next.digest == "" {
 		next.digest = rv.resolveTag(ctx, next.Container)
 	}
-	change := reconcile.ImageChange{Text: describeNames(old, next)}
+	change := plan.ImageChange{Text: describeNames(old, next)}
 	switch {
 	case old.Image == next.Image && (next.digest == "" || next.digest == old.digest):
 		return

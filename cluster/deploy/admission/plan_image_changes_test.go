@@ -11,8 +11,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/runtime"
-	"github.com/gitopsd/gitopsd/cluster/worker"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/team"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -25,11 +24,11 @@ var (
 
 // comparison is a node that stores the running image, and a registry that has the next one under every other name.
 type comparison struct {
-	worker.Images
+	runtime.Images
 	t         *testing.T
 	rv        *Reviewer
 	now       time.Time
-	old, next worker.ImageConfig
+	old, next runtime.ImageConfig
 	tagged    string // the digest of every tag
 	failure   error  // of Describe
 
@@ -37,36 +36,36 @@ type comparison struct {
 	described []string
 }
 
-func newComparison(t *testing.T, old, next worker.ImageConfig) *comparison {
+func newComparison(t *testing.T, old, next runtime.ImageConfig) *comparison {
 	c := &comparison{t: t, old: old, next: next, tagged: newDigest, now: time.Unix(1e9, 0)}
 	c.rv = NewReviewer(emptyState{}, Config{Images: c, Now: func() time.Time { return c.now }})
 	return c
 }
 
-func (c *comparison) Local(_ context.Context, ref, _ string) (worker.Image, error) {
+func (c *comparison) Local(_ context.Context, ref, _ string) (runtime.Image, error) {
 	switch {
 	case strings.HasSuffix(ref, oldDigest):
-		return worker.Image{Config: c.old}, nil
+		return runtime.Image{Config: c.old}, nil
 	case strings.HasSuffix(ref, strings.Repeat("c", 64)):
-		return worker.Image{Config: worker.ImageConfig{User: "of another repository"}}, nil
+		return runtime.Image{Config: runtime.ImageConfig{User: "of another repository"}}, nil
 	}
-	return worker.Image{}, worker.ErrNotFound
+	return runtime.Image{}, runtime.ErrNotFound
 }
 
 func (c *comparison) Resolve(context.Context, string, string) (string, error) { return c.tagged, nil }
 
-func (c *comparison) Describe(ctx context.Context, ref, _ string) (worker.Image, error) {
-	if worker.Puller(ctx) != (team.Scope{Source: "home", Stack: "shop"}) {
+func (c *comparison) Describe(ctx context.Context, ref, _ string) (runtime.Image, error) {
+	if runtime.Puller(ctx) != (team.Scope{Source: "home", Stack: "shop"}) {
 		c.t.Errorf("%s is requested without the stack's login", ref)
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.described = append(c.described, ref)
-	return worker.Image{Config: c.next}, c.failure
+	return runtime.Image{Config: c.next}, c.failure
 }
 
 // plan returns the step that replaces a container, whose last update was down for 12 seconds.
-func (c *comparison) plan(old, next manifest.Container) reconcile.Step {
+func (c *comparison) plan(old, next manifest.Container) plan.Step {
 	c.t.Helper()
 	old.Name, next.Name = "web", "web"
 	running := manifest.Service{Name: "web", Containers: []manifest.Container{old}}
@@ -80,7 +79,7 @@ func (c *comparison) plan(old, next manifest.Container) reconcile.Step {
 		c.t.Fatal(err)
 	}
 	stack := manifest.Stack{Name: "shop", Services: []manifest.Service{{Name: "web", Containers: []manifest.Container{next}}}}
-	steps := []reconcile.Step{{Action: reconcile.ActReplace, Stack: "shop", Service: "web"}}
+	steps := []plan.Step{{Action: plan.ActReplace, Stack: "shop", Service: "web"}}
 	c.rv.addImageChanges(c.t.Context(), fork.View(), &manifest.Bundle{Source: "home", Stacks: []manifest.Stack{stack}}, steps)
 	if unknown := (api.Preview{Steps: steps}).Unknowns(); len(unknown) > 0 {
 		c.t.Errorf("the comparison holds a merge: %v", unknown)
@@ -111,7 +110,7 @@ func TestPlanNamesTheVersionBehindATag(t *testing.T) {
 		{"app:16", "app:17", "22.04", "24.04", "app:16 to app:17" + digest},
 		{"app:beta", "app:stable", "24.04", "24.04", "app:beta to app:stable" + digest},
 	} {
-		old, next := worker.ImageConfig{Version: c[2]}, worker.ImageConfig{Version: c[3]}
+		old, next := runtime.ImageConfig{Version: c[2]}, runtime.ImageConfig{Version: c[3]}
 		if got := newComparison(t, old, next).bump(c[0], c[1]); got != c[4] {
 			t.Errorf("got %q, want %q", got, c[4])
 		}
@@ -123,7 +122,7 @@ func TestPlanComparesATagThatIsAlwaysPulledOnlyIfItHasMoved(t *testing.T) {
 	next := old
 	next.WorkingDir = "/other"
 	for digest, want := range map[string]int{oldDigest: 0, newDigest: 1} {
-		c := newComparison(t, worker.ImageConfig{}, worker.ImageConfig{})
+		c := newComparison(t, runtime.ImageConfig{}, runtime.ImageConfig{})
 		c.tagged = digest
 		if got := c.plan(old, next).Images; len(got) != want {
 			t.Errorf("%.10s: %v", digest, got)
@@ -133,8 +132,8 @@ func TestPlanComparesATagThatIsAlwaysPulledOnlyIfItHasMoved(t *testing.T) {
 
 func TestPlanNamesWhatAnImageChanges(t *testing.T) {
 	check := func(test string) *manifest.Health { return &manifest.Health{Test: []string{"CMD", test}} }
-	old := worker.ImageConfig{Volumes: []string{"/data", "/logs/"}, Ports: []string{"80/tcp"}, Cmd: []string{"a"}}
-	next := worker.ImageConfig{
+	old := runtime.ImageConfig{Volumes: []string{"/data", "/logs/"}, Ports: []string{"80/tcp"}, Cmd: []string{"a"}}
+	next := runtime.ImageConfig{
 		User: "1000", Volumes: []string{"/config", "/logs"}, Ports: []string{"8080/tcp"},
 		Cmd: []string{"secret"}, Env: []string{"KEY=secret"}, Health: check("secret"),
 	}
@@ -155,14 +154,14 @@ func TestPlanNamesWhatAnImageChanges(t *testing.T) {
 			t.Errorf("got %+v, want %q", s, want)
 		}
 	}
-	root := newComparison(t, worker.ImageConfig{}, worker.ImageConfig{User: "0:0"})
+	root := newComparison(t, runtime.ImageConfig{}, runtime.ImageConfig{User: "0:0"})
 	if s := root.plan(manifest.Container{Image: "app:1"}, manifest.Container{Image: "app:2"}); len(s.Warnings) > 0 {
 		t.Errorf("another spelling of root: %v", s.Warnings)
 	}
 }
 
 func TestPlanReadsNoImageOfAnotherRepository(t *testing.T) {
-	c := newComparison(t, worker.ImageConfig{}, worker.ImageConfig{})
+	c := newComparison(t, runtime.ImageConfig{}, runtime.ImageConfig{})
 	c.failure = errors.New("text from the host")
 	if got := c.bump("app:1", "team/private:1"); got != "app:1 to team/private:1, not compared" || len(c.described) > 0 {
 		t.Errorf("got %q after the requests %v", got, c.described)
@@ -200,7 +199,7 @@ func (c *comparison) planThirty(repository string) (compared int) {
 }
 
 func TestPlanningAgainDescribesNoImageTwice(t *testing.T) {
-	c := newComparison(t, worker.ImageConfig{}, worker.ImageConfig{})
+	c := newComparison(t, runtime.ImageConfig{}, runtime.ImageConfig{})
 	for range 3 {
 		if compared := c.planThirty("registry.example.org/app"); compared != 30 || len(c.described) != 30 {
 			t.Fatalf("%d were compared with %d requests", compared, len(c.described))
@@ -209,7 +208,7 @@ func TestPlanningAgainDescribesNoImageTwice(t *testing.T) {
 }
 
 func TestPlansStayWithinTheLimitOfDockerHub(t *testing.T) {
-	c := newComparison(t, worker.ImageConfig{}, worker.ImageConfig{})
+	c := newComparison(t, runtime.ImageConfig{}, runtime.ImageConfig{})
 	expect := func(after time.Duration, want, requests int) {
 		t.Helper()
 		c.now = c.now.Add(after)
@@ -244,7 +243,7 @@ func TestOnlyAHealthCheckMeasuresDowntime(t *testing.T) {
 		"disabled":  {container: manifest.Container{Health: &manifest.Health{Disabled: true}}, inImage: check},
 	} {
 		c.container.Image = "app:1"
-		s := newComparison(t, worker.ImageConfig{Health: c.inImage}, worker.ImageConfig{}).plan(c.container, c.container)
+		s := newComparison(t, runtime.ImageConfig{Health: c.inImage}, runtime.ImageConfig{}).plan(c.container, c.container)
 		if s.LastDown.Std() != c.want {
 			t.Errorf("%s: got %s", name, s.LastDown)
 		}

@@ -9,9 +9,10 @@ import (
 	"sync"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/cluster/status/verdict"
-	"github.com/gitopsd/gitopsd/cluster/worker"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/images"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -24,7 +25,7 @@ type plannedImage struct{ stack, ref, platform, pullPolicy string }
 
 // addImageWarnings warns in each step about new images that its tasks could not get, and applies images.yaml. A
 // stack that policy blocks has no such step, so it causes no lookup.
-func (rv *Reviewer) addImageWarnings(ctx context.Context, v *state.View, in *revision, steps []reconcile.Step) {
+func (rv *Reviewer) addImageWarnings(ctx context.Context, v *state.View, in *revision, steps []plan.Step) {
 	if rv.cfg.Images == nil {
 		return
 	}
@@ -32,7 +33,7 @@ func (rv *Reviewer) addImageWarnings(ctx context.Context, v *state.View, in *rev
 	lookups := map[plannedImage]bool{}
 	warnings := map[plannedImage]*state.Reason{}
 	for i, s := range steps {
-		if h := in.stack(s.Stack); h != nil && (s.Action == reconcile.ActCreate || s.Action == reconcile.ActReplace) {
+		if h := in.stack(s.Stack); h != nil && (s.Action == plan.ActCreate || s.Action == plan.ActReplace) {
 			images[i] = slices.DeleteFunc(newImages(v, s.Stack, h.spec.Service(s.Service)), func(image plannedImage) bool {
 				isBuildable := func(b manifest.Buildable) bool { return b.Stack == image.stack && b.Image == image.ref }
 				return slices.ContainsFunc(in.loaded.Bundle.Buildable, isBuildable) && rv.canBuild()
@@ -74,7 +75,7 @@ func newImages(v *state.View, stack string, svc *manifest.Service) (out []planne
 	for i := range svc.Containers {
 		c := &svc.Containers[i]
 		image := plannedImage{stack, c.Image, c.Platform, c.PullPolicy}
-		isKnown := c.IsBuilt() || c.Image == manifest.ScratchImage || reconcile.PinnedDigest(v, stack, svc.Name, c) != ""
+		isKnown := c.IsBuilt() || c.Image == manifest.ScratchImage || images.PinnedDigest(v, stack, svc.Name, c) != ""
 		if !isKnown && !slices.Contains(out, image) {
 			out = append(out, image)
 		}
@@ -123,9 +124,9 @@ func (rv *Reviewer) lookUpImage(ctx context.Context, image plannedImage) (warnin
 	switch {
 	case err == nil:
 		return missing("is on no node, and its pull_policy is never"), false
-	case errors.Is(err, worker.ErrImageMissing):
+	case errors.Is(err, runtime.ErrImageMissing):
 		return missing("is not in its registry"), false
-	case errors.Is(err, worker.ErrImageDenied):
+	case errors.Is(err, runtime.ErrImageDenied):
 		return missing("does not exist, or its registry needs a login"), true
 	}
 	return uncheckedImage(image, "its registry is unreachable or gave no usable response"), false

@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -17,7 +17,7 @@ func knownProblems(v *state.View, p api.Preview) (known []manifest.Problem) {
 		isSame := func(old manifest.Problem) bool {
 			return old.Service == problem.Service && old.Message == problem.Message
 		}
-		isChanged := changesStack(reconcile.Plan{Steps: p.Steps}, problem.Stack)
+		isChanged := changesStack(plan.Plan{Steps: p.Steps}, problem.Stack)
 		isOld := slices.ContainsFunc(stack.Value.Wanted.Problems, isSame) || problem.Rule == "plan.out-of-sync" && len(p.Steps) > 0
 		wasUnused := problem.Rule == api.RuleUnused && slices.Contains(source.Value.Problems, problem)
 		if problem.Severity != manifest.Error && !isChanged && isOld || wasUnused {

@@ -7,9 +7,12 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/accept"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
+	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -22,7 +25,7 @@ func (rv *Reviewer) planPolicy(ctx context.Context, b *manifest.Bundle) (api.Pre
 	if out.Problems = append(out.Problems, problems...); manifest.HasErrors(out.Problems) {
 		return out, ctx.Err()
 	}
-	ctx = worker.Unreviewed(ctx)
+	ctx = runtime.Unreviewed(ctx)
 	v := rv.View()
 	out.Problems = slices.Concat(out.Problems, failedTests(ctx, next, proposal), limitWarnings(v, rv.engine.Load(), next))
 	out.Steps = rv.policySteps(v, b, next)
@@ -51,17 +54,17 @@ func (rv *Reviewer) planPolicy(ctx context.Context, b *manifest.Bundle) (api.Pre
 }
 
 // policySteps describes the changes to the policy itself, and the approval that they would wait for.
-func (rv *Reviewer) policySteps(v *state.View, b *manifest.Bundle, next *policy.Engine) (steps []reconcile.Step) {
+func (rv *Reviewer) policySteps(v *state.View, b *manifest.Bundle, next *policy.Engine) (steps []plan.Step) {
 	if source, ok := PolicySource(v); ok && rv.emptiesPolicy(v, source, b, next) {
-		in := reconcile.Intake{Source: source.Name, Relation: reconcile.RelationForward, Now: rv.Now().Log}
+		in := accept.Intake{Source: source.Name, Relation: accept.RelationForward, Now: rv.Now().Log}
 		// The bundle has no revision, because a merge has another commit to approve.
 		in.Bundle = &manifest.Bundle{Source: source.Name, EmptiesPolicy: true}
 		plan, _ := reconcile.Preview(v, in, rv.Now()) // it fails only for an unknown source
 		steps = plan.Steps
 	}
 	if changes := cmp.Or(rv.engine.Load(), next).ChangesTo(next); len(changes) > 0 {
-		steps = append(steps, reconcile.Step{
-			Action: reconcile.ActUpdate, Cause: reconcile.CauseRevision, Source: b.Source, Revision: b.Revision,
+		steps = append(steps, plan.Step{
+			Action: plan.ActUpdate, Cause: plan.CauseRevision, Source: b.Source, Revision: b.Revision,
 			Reason: state.Reason{ID: ReasonNewPolicy, Message: "the policy changes"}, Fields: changes,
 		})
 	}
@@ -95,7 +98,7 @@ func (rv *Reviewer) compileBundle(
 		engine, err = rv.compile(ctx, proposal.Source)
 	}
 	if err != nil {
-		return nil, nil, policy.Problems(reconcile.ReasonBadPolicy, err)
+		return nil, nil, policy.Problems(accept.ReasonBadPolicy, err)
 	}
 	return engine, &proposal, nil
 }
@@ -112,7 +115,7 @@ func (rv *Reviewer) currentRevision(ctx context.Context, v *state.View, source s
 		if e.Value.Source != source {
 			continue
 		}
-		if spec, isStored := reconcile.Rendered(v, e.Value.Wanted.Release); isStored {
+		if spec, isStored := v.Rendered(e.Value.Wanted.Release); isStored {
 			b.Stacks = append(b.Stacks, spec)
 			b.Found = append(b.Found, manifest.FoundStack{Name: name})
 		}
@@ -130,9 +133,9 @@ func (rv *Reviewer) withPolicy(engine *policy.Engine) *Reviewer {
 // reviewWith returns the verdicts of a policy on a revision. Without a policy, there are none.
 func (rv *Reviewer) reviewWith(
 	ctx context.Context, engine *policy.Engine, v *state.View, current *revision,
-) (map[string]reconcile.Review, error) {
+) (map[string]accept.Review, error) {
 	if engine == nil {
-		return map[string]reconcile.Review{}, nil
+		return map[string]accept.Review{}, nil
 	}
 	trial := rv.withPolicy(engine)
 	in := *current
@@ -144,8 +147,8 @@ func (rv *Reviewer) reviewWith(
 		return nil, err
 	}
 	format := v.Readable(rv.cfg.ID)
-	input := reconcile.Intake{
-		Source: b.Source, Bundle: reconcile.CarryOver(v, b, format), Reviews: in.reviews, Relation: reconcile.RelationSame,
+	input := accept.Intake{
+		Source: b.Source, Bundle: accept.CarryOver(v, b, format), Reviews: in.reviews, Relation: accept.RelationSame,
 		Now: rv.Now().Log, Platforms: in.platforms, Format: format,
 	}
 	if input.Reviews, err = trial.reviewPlan(ctx, v, input, in.images); err != nil {
@@ -154,15 +157,15 @@ func (rv *Reviewer) reviewWith(
 	return trial.reviewTeam(v, input, &in), nil
 }
 
-func addPolicyEffect(out *api.Preview, stack *state.Stack, before, after reconcile.Review) {
-	step := reconcile.Step{Cause: reconcile.CauseRevision, Source: stack.Source, Stack: stack.Name}
+func addPolicyEffect(out *api.Preview, stack *state.Stack, before, after accept.Review) {
+	step := plan.Step{Cause: plan.CauseRevision, Source: stack.Source, Stack: stack.Name}
 	switch {
 	case after.Deny && !before.Deny:
-		step.Action = reconcile.ActBlock
-		step.Reason = state.Reason{ID: reconcile.ReasonPolicy, Message: "it keeps running, but can start nothing new"}
+		step.Action = plan.ActBlock
+		step.Reason = state.Reason{ID: rollout.ReasonPolicy, Message: "it keeps running, but can start nothing new"}
 		out.Steps = append(out.Steps, step)
 	case before.Deny && !after.Deny:
-		step.Action = reconcile.ActAccept
+		step.Action = plan.ActAccept
 		step.Reason = state.Reason{ID: ReasonNewPolicy, Message: "policy no longer blocks it"}
 		out.Steps = append(out.Steps, step)
 	}

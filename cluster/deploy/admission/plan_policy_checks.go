@@ -9,7 +9,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/policy"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/team"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -57,7 +57,7 @@ func limitWarnings(v *state.View, current, next *policy.Engine) []manifest.Probl
 		warnings = append(warnings, manifest.Problem{Severity: manifest.Warn, Rule: api.RulePolicyLimits, Message: message})
 	}
 	current = cmp.Or(current, next)
-	sources, nodes := stackSources(v), reconcile.TeamNodes(v)
+	sources, nodes := stackSources(v), nodes.TeamNodes(v)
 	for _, lifted := range current.LiftedBy(next, sources) {
 		warn("%s", lifted)
 	}

@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -102,7 +102,7 @@ func revealSecret(draft []byte, isObject bool, variables manifest.SealedValues) 
 }
 
 // uncomparedSteps returns a step for each stack with stored secrets whose new values are unknown.
-func uncomparedSteps(v *state.View, b *manifest.Bundle, steps []reconcile.Step) (out []reconcile.Step) {
+func uncomparedSteps(v *state.View, b *manifest.Bundle, steps []plan.Step) (out []plan.Step) {
 	for i := range b.Stacks {
 		st := &b.Stacks[i]
 		unknown := slices.DeleteFunc(slices.Clone(st.Secrets), func(s manifest.Secret) bool {
@@ -125,7 +125,7 @@ var secretRef = regexp.MustCompile(`hmac-sha256:[0-9a-f]+`)
 
 // hideRefs removes the keyed hashes of secrets from the steps. Whoever can plan a value and see its hash can test
 // guesses.
-func hideRefs(steps []reconcile.Step) {
+func hideRefs(steps []plan.Step) {
 	for _, s := range steps {
 		for i := range s.Fields {
 			f := &s.Fields[i]

@@ -8,8 +8,8 @@ import (
 	"testing/synctest"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/worker"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/cluster/runtime"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/team"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -18,8 +18,8 @@ import (
 // Platforms responds as the image's name says, and only to the stack shop.
 func (f *fakeImages) Platforms(ctx context.Context, ref string) ([]string, error) {
 	switch {
-	case ref == "private:1", worker.Puller(ctx) != team.Scope{Source: "home", Stack: "shop"}:
-		return nil, worker.ErrImageDenied
+	case ref == "private:1", runtime.Puller(ctx) != team.Scope{Source: "home", Stack: "shop"}:
+		return nil, runtime.ErrImageDenied
 	case ref == "pushed:1":
 		return nil, nil
 	case ref == "hangs:1":
@@ -28,7 +28,7 @@ func (f *fakeImages) Platforms(ctx context.Context, ref string) ([]string, error
 	case ref == "down:1":
 		return nil, errors.New("text from the host")
 	}
-	return nil, worker.ErrImageMissing
+	return nil, runtime.ErrImageMissing
 }
 
 // Resolve is like Platforms, but accepts any digest, as the runtime does.
@@ -40,11 +40,11 @@ func (f *fakeImages) Resolve(ctx context.Context, ref, _ string) (digest string,
 }
 
 // fakePeers has the image peer:1.
-type fakePeers struct{ worker.Peers }
+type fakePeers struct{ runtime.Peers }
 
 func (fakePeers) Resolve(_ context.Context, ref, _ string) (string, error) {
 	if ref != "peer:1" {
-		return "", worker.ErrNotFound
+		return "", runtime.ErrNotFound
 	}
 	return "sha256:1", nil
 }
@@ -73,7 +73,7 @@ func TestImageWarnings(t *testing.T) {
 			in := &revision{
 				loaded: &Loaded{Bundle: &manifest.Bundle{Source: "home"}}, stacks: map[string]*hardenedStack{"shop": {spec: stack}},
 			}
-			steps := []reconcile.Step{{Action: reconcile.ActReplace, Stack: "shop", Service: "web"}}
+			steps := []plan.Step{{Action: plan.ActReplace, Stack: "shop", Service: "web"}}
 			rv.addImageWarnings(t.Context(), rv.View(), in, steps)
 			got := append(steps[0].Warnings, state.Reason{})[0]
 			if got.ID != c.want || strings.Contains(got.Message, "text from the host") {
@@ -105,7 +105,7 @@ func TestOnlyTheImageOfTheCommitIsAwaited(t *testing.T) {
 		stack := manifest.Stack{Name: "shop", Services: []manifest.Service{{Name: "web", Containers: []manifest.Container{{Image: image}}}}}
 		bundle := &manifest.Bundle{Source: "home", Revision: manifest.Revision{Commit: "abcdef0123"}}
 		in := &revision{loaded: &Loaded{Bundle: bundle}, stacks: map[string]*hardenedStack{"shop": {spec: stack}}}
-		steps := []reconcile.Step{{Action: reconcile.ActReplace, Stack: "shop", Service: "web"}}
+		steps := []plan.Step{{Action: plan.ActReplace, Stack: "shop", Service: "web"}}
 		rv := NewReviewer(emptyState{}, Config{Images: &fakeImages{}})
 		rv.addImageWarnings(t.Context(), rv.View(), in, steps)
 		if got := steps[0].Warnings[0]; got.ID != api.ReasonImageMissing || (got.Cause.Code == "image-awaited") != want {

@@ -7,8 +7,11 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/cluster/deploy/filediff"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/data"
+	"github.com/gitopsd/gitopsd/reconcile/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -18,7 +21,7 @@ func (rv *Reviewer) askNodes(ctx context.Context, source string) {
 	}
 }
 
-type mountFindings = map[reconcile.MountChange]reconcile.MountFinding
+type mountFindings = map[data.MountChange]data.MountFinding
 
 // withEarlierNames keeps the name of a newer file that an earlier look has found. A running service keeps writing, and
 // an approval holds only for the reason that its user has seen.
@@ -42,10 +45,10 @@ func (rv *Reviewer) lookAtDisks(ctx context.Context, in *revision) mountFindings
 
 // addCopyWarnings warns in each step that gives a running service a copy of its data. The nodes compare only some of
 // the files, and none of what a program saves when it stops.
-func addCopyWarnings(v *state.View, steps []reconcile.Step, findings mountFindings) {
+func addCopyWarnings(v *state.View, steps []plan.Step, findings mountFindings) {
 	for change, found := range findings {
 		isCopy := found.KeepsFiles && found.InUse != ""
-		if !isCopy || len(reconcile.HoldsOn(v, change.Stack, change.Service)) > 0 {
+		if !isCopy || len(deployment.HoldsOn(v, change.Stack, change.Service)) > 0 {
 			continue
 		}
 		why := state.Reason{ID: "files.left-behind", Message: "it is not stopped, so its copied data may lack the latest writes"}.
@@ -60,10 +63,10 @@ func addCopyWarnings(v *state.View, steps []reconcile.Step, findings mountFindin
 }
 
 // addWrittenWarnings warns in each step that takes away files which its service wrote to a mount from the repository.
-func addWrittenWarnings(v *state.View, steps []reconcile.Step, b *manifest.Bundle, open filediff.Opener) {
+func addWrittenWarnings(v *state.View, steps []plan.Step, b *manifest.Bundle, open filediff.Opener) {
 	for i := range steps {
 		s := &steps[i]
-		if s.Volume != "" || s.Action != reconcile.ActReplace && s.Action != reconcile.ActRemove {
+		if s.Volume != "" || s.Action != plan.ActReplace && s.Action != plan.ActRemove {
 			continue
 		}
 		var next *manifest.Service
@@ -74,7 +77,7 @@ func addWrittenWarnings(v *state.View, steps []reconcile.Step, b *manifest.Bundl
 		}
 		svc, _ := v.Services.Get(state.ServiceKey(s.Stack, s.Service))
 		running, _ := v.Specs.Get(svc.Value.Target)
-		for node, files := range reconcile.WrittenTo(v, s.Stack) {
+		for node, files := range volumes.WrittenTo(v, s.Stack) {
 			was := findWorkCopy(&running.Value.Service, files.Source)
 			if was == nil || was.ReadOnly || len(files.Files) == 0 {
 				continue
@@ -118,7 +121,7 @@ func findWorkCopy(s *manifest.Service, source string) (found *manifest.Mount) {
 	return found
 }
 
-func explainLoss(files reconcile.WrittenFiles, node string, was manifest.Mount, next *manifest.Mount, open filediff.Opener) state.Reason {
+func explainLoss(files volumes.WrittenFiles, node string, was manifest.Mount, next *manifest.Mount, open filediff.Opener) state.Reason {
 	if next == nil || next.Dir != was.Dir {
 		return state.Reason{ID: "files.left-behind", Message: fmt.Sprintf(
 			"the files that were written to %s on %s will no longer be mounted; they stay on that node", files.Source, node)}
@@ -128,11 +131,11 @@ func explainLoss(files reconcile.WrittenFiles, node string, was manifest.Mount, 
 	}
 	changed, err := open.ChangedFiles(was, *next)
 	verb := "replaces"
-	if isUncertain := err != nil || len(files.Files) >= reconcile.MaxWrittenFiles; isUncertain {
+	if isUncertain := err != nil || len(files.Files) >= volumes.MaxWrittenFiles; isUncertain {
 		verb = "may replace"
 	} else {
 		changed = slices.DeleteFunc(changed, func(name string) bool {
-			return !slices.Contains(files.Files, reconcile.WrittenFileID(name))
+			return !slices.Contains(files.Files, volumes.WrittenFileID(name))
 		})
 	}
 	if len(changed) == 0 {

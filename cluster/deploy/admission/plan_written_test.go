@@ -3,11 +3,11 @@ package admission
 import (
 	"testing"
 
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/data"
 )
 
 func TestNewerFileKeepsItsNameUntilTheCopyIsCurrent(t *testing.T) {
-	change := reconcile.MountChange{Stack: "shop"}
+	change := data.MountChange{Stack: "shop"}
 	earlier := mountFindings{change: {NewerFile: "shown"}}
 	if got := withEarlierNames(mountFindings{change: {NewerFile: "later"}}, earlier)[change]; got.NewerFile != "shown" {
 		t.Errorf("another write has changed the reason that a user may be approving: %+v", got)

@@ -9,6 +9,8 @@ import (
 
 	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/accept"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -16,8 +18,8 @@ import (
 // reviewPlan evaluates the plan gate for each stack that a revision changes, and returns the
 // combined reviews.
 func (rv *Reviewer) reviewPlan(
-	ctx context.Context, v *state.View, in reconcile.Intake, images map[string]map[string]imageInfo,
-) (map[string]reconcile.Review, error) {
+	ctx context.Context, v *state.View, in accept.Intake, images map[string]map[string]imageInfo,
+) (map[string]accept.Review, error) {
 	engine := rv.engine.Load()
 	if _, ok := v.Sources.Get(in.Source); !ok || engine == nil || !engine.JudgesPlans() {
 		return in.Reviews, nil
@@ -81,7 +83,7 @@ func retainedWarnings(v *state.View, engine *policy.Engine, spec *manifest.Stack
 	if len(w.Problems) == 0 {
 		return nil
 	}
-	stored, kept := reconcile.Rendered(v, w.Release)
+	stored, kept := v.Rendered(w.Release)
 	if !kept || manifest.Hash(&stored) != manifest.Hash(spec) {
 		return nil
 	}
@@ -91,19 +93,19 @@ func retainedWarnings(v *state.View, engine *policy.Engine, spec *manifest.Stack
 }
 
 // policyActions maps the reviewed plan actions to their names in policy input.
-var policyActions = map[reconcile.Action]string{
-	reconcile.ActCreate:  policy.ActionStart,
-	reconcile.ActReplace: policy.ActionReplace,
-	reconcile.ActUpdate:  policy.ActionUpdate,
-	reconcile.ActRemove:  policy.ActionRemove,
+var policyActions = map[plan.Action]string{
+	plan.ActCreate:  policy.ActionStart,
+	plan.ActReplace: policy.ActionReplace,
+	plan.ActUpdate:  policy.ActionUpdate,
+	plan.ActRemove:  policy.ActionRemove,
 }
 
 // PolicyItems returns the steps that change a stack's services or remove the stack.
-func PolicyItems(steps []reconcile.Step, stack string) []policy.Item {
+func PolicyItems(steps []plan.Step, stack string) []policy.Item {
 	var items []policy.Item
 	for _, s := range steps {
 		action, ok := policyActions[s.Action]
-		affectsTasks := s.Service != "" || s.Action == reconcile.ActRemove
+		affectsTasks := s.Service != "" || s.Action == plan.ActRemove
 		if ok && s.Stack == stack && affectsTasks {
 			items = append(items, policy.Item{
 				Action:  action,
@@ -147,7 +149,7 @@ func (rv *Reviewer) knownImages(stack string) map[string]imageInfo {
 // AppliedSpec returns the applied release of a stack, or only its name if it has none.
 func AppliedSpec(v *state.View, s state.Stack) manifest.Stack {
 	if s.Applied != nil {
-		if spec, ok := reconcile.Rendered(v, s.Applied.Release); ok {
+		if spec, ok := v.Rendered(s.Applied.Release); ok {
 			return spec
 		}
 	}

@@ -9,7 +9,8 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/policy"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/accept"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/team"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -72,7 +73,7 @@ func (rv *Reviewer) compilePolicy(ctx context.Context, s state.Source, loaded *L
 		err = engine.Unused()
 	}
 	if err != nil {
-		loaded.Bundle.Problems = append(loaded.Bundle.Problems, policy.Problems(reconcile.ReasonBadPolicy, err)...)
+		loaded.Bundle.Problems = append(loaded.Bundle.Problems, policy.Problems(accept.ReasonBadPolicy, err)...)
 	}
 	if err == nil || isAccepted {
 		in.engine = engine
@@ -167,8 +168,8 @@ func (p *Pipeline) activateIfAccepted(ctx context.Context, source string, in *re
 	if hash := in.engine.Hash(); e.Value.PolicyHash != hash {
 		next := e.Value
 		next.PolicyHash = hash
-		plan := reconcile.Plan{
-			Steps: []reconcile.Step{{Action: reconcile.ActAccept, Cause: reconcile.CauseRevision, Source: source,
+		plan := plan.Plan{
+			Steps: []plan.Step{{Action: plan.ActAccept, Cause: plan.CauseRevision, Source: source,
 				Revision: rev,
 				Reason: state.Reason{
 					ID:      ReasonNewPolicy,

@@ -10,9 +10,15 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/deploy/filediff"
-	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/accept"
+	"github.com/gitopsd/gitopsd/reconcile/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/operate"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -55,7 +61,7 @@ func (rv *Reviewer) PlanRevision(ctx context.Context, source, ref string) (api.P
 	if err != nil {
 		return api.Preview{}, err
 	}
-	loaded, err := rv.load(worker.Unreviewed(ctx), src, manifest.Revision{Ref: ref})
+	loaded, err := rv.load(runtime.Unreviewed(ctx), src, manifest.Revision{Ref: ref})
 	if err != nil {
 		return api.Preview{}, api.Invalidf("%v", err)
 	}
@@ -94,7 +100,7 @@ func (rv *Reviewer) preview(ctx context.Context, loaded *Loaded) (api.Preview, e
 		pacer.Expect(loaded.Bundle.Source)
 	}
 	rv.askNodes(ctx, loaded.Bundle.Source)
-	ctx = worker.Unreviewed(ctx)
+	ctx = runtime.Unreviewed(ctx)
 	rv.failRefused(loaded)
 	in, err := rv.reviewInRound(ctx, loaded, member.round)
 	if err != nil {
@@ -108,12 +114,12 @@ func (rv *Reviewer) preview(ctx context.Context, loaded *Loaded) (api.Preview, e
 	if err != nil {
 		return api.Preview{}, err
 	}
-	b = reconcile.CarryOver(v, b, v.Readable(rv.cfg.ID))
-	input := reconcile.Intake{
+	b = accept.CarryOver(v, b, v.Readable(rv.cfg.ID))
+	input := accept.Intake{
 		Source:    b.Source,
 		Bundle:    b,
 		Reviews:   in.reviews,
-		Relation:  reconcile.RelationForward,
+		Relation:  accept.RelationForward,
 		Unsigned:  in.loaded.Unsigned,
 		Now:       rv.Now().Log,
 		Platforms: in.platforms,
@@ -159,7 +165,7 @@ func (rv *Reviewer) preview(ctx context.Context, loaded *Loaded) (api.Preview, e
 			if len(warnings) == 0 { // spares the hash of the release
 				continue
 			}
-			if release, _, _ := reconcile.StoreRelease(v, st, nil); release == e.Value.Wanted.Release { // a revert differs
+			if release, _, _ := operate.StoreRelease(v, st, nil); release == e.Value.Wanted.Release { // a revert differs
 				out.Problems = append(out.Problems, warnings...)
 			}
 			continue
@@ -174,16 +180,16 @@ func (rv *Reviewer) preview(ctx context.Context, loaded *Loaded) (api.Preview, e
 }
 
 // keptSteps returns a step for each stack and service that a revision drops and that keeps running.
-func keptSteps(v *state.View, b *manifest.Bundle, steps []reconcile.Step) (out []reconcile.Step) {
+func keptSteps(v *state.View, b *manifest.Bundle, steps []plan.Step) (out []plan.Step) {
 	add := func(stack, service string) {
-		hasStep := slices.ContainsFunc(steps, func(s reconcile.Step) bool {
-			return s.Stack == stack && s.Service == service && (service != "" || s.Cause == reconcile.CausePrune)
+		hasStep := slices.ContainsFunc(steps, func(s plan.Step) bool {
+			return s.Stack == stack && s.Service == service && (service != "" || s.Cause == plan.CausePrune)
 		})
 		if !hasStep && !api.IsSettled(steps, stack) {
-			out = append(out, reconcile.Step{
-				Action: reconcile.ActUpdate, Cause: reconcile.CausePrune, Source: b.Source, Stack: stack, Service: service,
+			out = append(out, plan.Step{
+				Action: plan.ActUpdate, Cause: plan.CausePrune, Source: b.Source, Stack: stack, Service: service,
 				Revision: b.Revision, Reason: state.Reason{
-					ID: reconcile.ReasonPruned, Message: "no longer in Git, but keeps running because pruning is off",
+					ID: plan.ReasonPruned, Message: "no longer in Git, but keeps running because pruning is off",
 				},
 			})
 		}
@@ -238,7 +244,7 @@ func (rv *Reviewer) blobOpener(loaded *Loaded) filediff.Opener {
 
 // addFileDiffs adds the text of changed files to the steps, as far as this node or the revision has it.
 // planned is the loaded bundle as it would be deployed.
-func (rv *Reviewer) addFileDiffs(v *state.View, steps []reconcile.Step, loaded *Loaded, planned *manifest.Bundle) {
+func (rv *Reviewer) addFileDiffs(v *state.View, steps []plan.Step, loaded *Loaded, planned *manifest.Bundle) {
 	open := rv.blobOpener(loaded)
 	addWrittenWarnings(v, steps, planned, open)
 	for _, s := range steps {
@@ -261,17 +267,17 @@ func IsShownInPlans(kind state.OutcomeKind) bool {
 // outOfSyncWarnings warns about a stack that has no step because its rollout of the same version failed. The
 // cause is left out, because it may quote a container's output.
 func outOfSyncWarnings(v *state.View, stack, source string) []manifest.Problem {
-	outcomes := reconcile.Deployments(v.Stacks.Ref(stack).Value)
+	outcomes := deployment.All(v.Stacks.Ref(stack).Value)
 	if len(outcomes) > 0 && !IsShownInPlans(outcomes[0].Kind) { // spares the status
 		return nil
 	}
-	status, _ := reconcile.StatusOf(v, stack)
-	if status.Source != source || status.Sync != reconcile.OutOfSync || !IsShownInPlans(status.Outcome.Kind) {
+	st, _ := status.OfStack(v, stack)
+	if st.Source != source || st.Sync != status.OutOfSync || !IsShownInPlans(st.Outcome.Kind) {
 		return nil
 	}
 	return []manifest.Problem{{
 		Severity: manifest.Warn, Rule: "plan.out-of-sync", Stack: stack,
-		Message: fmt.Sprintf("the rollout of this version ended as %s; see `gitopsctl diff %s`", status.Outcome.Kind, stack),
+		Message: fmt.Sprintf("the rollout of this version ended as %s; see `gitopsctl diff %s`", st.Outcome.Kind, stack),
 	}}
 }
 
@@ -303,14 +309,14 @@ func standbyWarnings(v *state.View, st *manifest.Stack) (out []manifest.Problem)
 		if st.Services[i].Standby == nil {
 			continue
 		}
-		if why := reconcile.CheckStandbyServers(v, state.ServiceKey(st.Name, st.Services[i].Name)); why.ID != "" {
+		if why := volumes.CheckStandbyServers(v, state.ServiceKey(st.Name, st.Services[i].Name)); why.ID != "" {
 			out = append(out, manifest.Problem{Severity: manifest.Warn, Rule: why.ID, Stack: st.Name, Message: why.Message})
 		}
 	}
 	return out
 }
 
-func changesStack(p reconcile.Plan, stack string) bool {
+func changesStack(p plan.Plan, stack string) bool {
 	for _, s := range p.Steps {
 		if s.Stack == stack {
 			return true

@@ -6,9 +6,10 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/policy"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/images"
+	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/team"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -16,8 +17,8 @@ import (
 // ResolveImages returns the references with the digests that their tags point to now, after
 // checking those images against policy. It must not run in the decision loop.
 func (rv *Reviewer) ResolveImages(
-	ctx context.Context, stack manifest.Stack, refs []reconcile.ImageRef,
-) ([]reconcile.ImageRef, error) {
+	ctx context.Context, stack manifest.Stack, refs []images.Ref,
+) ([]images.Ref, error) {
 	if len(refs) == 0 {
 		return nil, nil
 	}
@@ -25,16 +26,16 @@ func (rv *Reviewer) ResolveImages(
 	if err != nil {
 		return nil, api.Deniedf(ReasonNoPolicy, "%v", err)
 	}
-	ctx = worker.PullAs(ctx, team.ScopeOfStack(rv.View(), stack.Name))
+	ctx = runtime.PullAs(ctx, team.ScopeOfStack(rv.View(), stack.Name))
 	// Services that share a tag share one lookup, and so get the same digest.
-	positions := map[reconcile.ImageRef][]int{}
+	positions := map[images.Ref][]int{}
 	for i, ref := range refs {
-		key := reconcile.ImageRef{Image: ref.Image, Platform: ref.Platform, PullPolicy: ref.PullPolicy}
+		key := images.Ref{Image: ref.Image, Platform: ref.Platform, PullPolicy: ref.PullPolicy}
 		positions[key] = append(positions[key], i)
 	}
 	needsUser := engine.ReadsImages(&stack)
 	results, errs := make([]imageInfo, len(refs)), make([]error, len(refs))
-	forEachLookup(ctx, positions, func(ctx context.Context, ref reconcile.ImageRef, at []int) {
+	forEachLookup(ctx, positions, func(ctx context.Context, ref images.Ref, at []int) {
 		info, err := rv.resolveImage(ctx, ref, needsUser)
 		for _, i := range at {
 			results[i], errs[i] = info, err
@@ -53,7 +54,7 @@ func (rv *Reviewer) ResolveImages(
 	// Policy sees the whole stack, including the images that are not being refreshed.
 	others := rv.findImages(ctx, rv.View(), engine, &stack, nil).unresolved
 	others = slices.DeleteFunc(others, func(q imageQuery) bool {
-		return slices.ContainsFunc(refs, func(ref reconcile.ImageRef) bool { return ref.Image == q.ref })
+		return slices.ContainsFunc(refs, func(ref images.Ref) bool { return ref.Image == q.ref })
 	})
 	images := rv.findImages(ctx, rv.View(), engine, &stack, rv.lookUpForStack(ctx, stack.Name, others))
 	for i, ref := range refs {
@@ -65,18 +66,18 @@ func (rv *Reviewer) ResolveImages(
 		return nil, err
 	}
 	if review.Deny {
-		return nil, api.Deniedf(reconcile.ReasonPolicy, "policy denies the new images: %s", firstError(review))
+		return nil, api.Deniedf(rollout.ReasonPolicy, "policy denies the new images: %s", firstError(review))
 	}
 	return resolved, nil
 }
 
 // resolveImage resolves a tag in the order that workers use: an imported image, the registry, then
 // other nodes. Unlike a worker it does not fall back to an earlier pull, which would hide a failure.
-func (rv *Reviewer) resolveImage(ctx context.Context, ref reconcile.ImageRef, needsUser bool) (imageInfo, error) {
+func (rv *Reviewer) resolveImage(ctx context.Context, ref images.Ref, needsUser bool) (imageInfo, error) {
 	always, never := ref.PullPolicy == manifest.PullAlways, ref.PullPolicy == manifest.PullNever
 	img, err := rv.cfg.Images.Local(ctx, ref.Image, ref.Platform)
 	if ref.Image == manifest.ScratchImage {
-		img, err = worker.ScratchImage(ctx, rv.cfg.Images)
+		img, err = runtime.ScratchImage(ctx, rv.cfg.Images)
 	}
 	isLocal := err == nil
 	if preferLocal := never || (img.Imported && !always); !preferLocal {

@@ -8,7 +8,9 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/policy"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/compat"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
+	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -94,7 +96,7 @@ func (p *Pipeline) reviewStoredStacks(ctx context.Context) error {
 		if fetched || !isActive || w.Verdict.Policy == engine.Hash() {
 			continue
 		}
-		spec, ok := reconcile.Rendered(p.View(), w.Release)
+		spec, ok := p.View().Rendered(w.Release)
 		if !ok {
 			continue
 		}
@@ -107,14 +109,14 @@ func (p *Pipeline) reviewStoredStacks(ctx context.Context) error {
 		}
 		next := e.Value
 		next.Wanted.Decision = state.DecisionBlocked
-		next.Wanted.Problems = reconcile.WithDeferralNotices(slices.Clip(r.Findings), w.Problems)
+		next.Wanted.Problems = compat.WithDeferralNotices(slices.Clip(r.Findings), w.Problems)
 		next.Wanted.Verdict = state.Verdict{Policy: r.Policy, Deny: true, Until: r.Until}
-		next.Wanted.Reasons = []state.Reason{{ID: reconcile.ReasonPolicy, Message: firstError(r)}}
-		plan := reconcile.Plan{
-			Steps: []reconcile.Step{
+		next.Wanted.Reasons = []state.Reason{{ID: rollout.ReasonPolicy, Message: firstError(r)}}
+		plan := plan.Plan{
+			Steps: []plan.Step{
 				{
-					Action:   reconcile.ActBlock,
-					Cause:    reconcile.CauseRevision,
+					Action:   plan.ActBlock,
+					Cause:    plan.CauseRevision,
 					Source:   next.Source,
 					Stack:    name,
 					Revision: w.Revision,

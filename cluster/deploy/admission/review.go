@@ -7,7 +7,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/policy"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/team"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -50,7 +50,7 @@ func (rv *Reviewer) evaluateStacks(ctx context.Context, in, before *revision) er
 	}
 	notices := in.narrowPorts(engine)
 	in.resolveDockerSockets(engine)
-	in.reviews, in.policy, in.unresolved = make(map[string]reconcile.Review, len(in.stacks)), engine.Hash(), false
+	in.reviews, in.policy, in.unresolved = make(map[string]accept.Review, len(in.stacks)), engine.Hash(), false
 	specs, err := rv.imageReaders(ctx, engine, in)
 	if err != nil {
 		return err
@@ -91,14 +91,14 @@ func isPolicyError(p manifest.Problem) bool { return p.Rule == RulePolicyError }
 // context's.
 func (rv *Reviewer) evaluate(
 	ctx context.Context, engine *policy.Engine, in policy.Input, lookups map[string]imageInfo,
-) (reconcile.Review, error) {
+) (accept.Review, error) {
 	return rv.evaluateWith(ctx, engine, in, rv.findImages(ctx, rv.View(), engine, &in.Stack, lookups))
 }
 
 // evaluateWith is evaluate for images that are already found.
 func (rv *Reviewer) evaluateWith(
 	ctx context.Context, engine *policy.Engine, in policy.Input, images stackImages,
-) (reconcile.Review, error) {
+) (accept.Review, error) {
 	in.Now, in.Grantee = rv.cfg.Now(), granteeOf(rv.View(), in.Stack.Name)
 	in.Source = cmp.Or(team.Of(in.Source), team.ScopeOfStack(rv.View(), in.Stack.Name).Source)
 	if isStored := in.Stack.Origins == nil; isStored {
@@ -110,14 +110,14 @@ func (rv *Reviewer) evaluateWith(
 		if e.Value.Applied == nil {
 			return manifest.Stack{}, false
 		}
-		return reconcile.Rendered(v, e.Value.Applied.Release)
+		return v.Rendered(e.Value.Applied.Release)
 	}
 	in.ImageUsers, in.ImageTroubles = images.users, images.failures
 	verdict, err := engine.Review(ctx, in)
 	if ctx.Err() != nil {
-		return reconcile.Review{}, ctx.Err()
+		return accept.Review{}, ctx.Err()
 	}
-	r := reconcile.Review{Deny: !verdict.Allowed(), Policy: verdict.PolicyHash, Until: verdict.Until}
+	r := accept.Review{Deny: !verdict.Allowed(), Policy: verdict.PolicyHash, Until: verdict.Until}
 	for _, f := range verdict.Findings {
 		if rv.View().Format < state.CausesFormat { // findings are stored
 			f.HostPath = ""
@@ -135,7 +135,7 @@ func (rv *Reviewer) evaluateWith(
 	return r, nil
 }
 
-func firstError(r reconcile.Review) string {
+func firstError(r accept.Review) string {
 	for _, p := range r.Findings {
 		if p.Severity == manifest.Error {
 			return p.String()

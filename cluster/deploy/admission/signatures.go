@@ -10,9 +10,12 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/runtime"
+	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
 	"github.com/gitopsd/gitopsd/policy"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/accept"
+	"github.com/gitopsd/gitopsd/reconcile/images"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/team"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -25,7 +28,7 @@ const signaturesTimeout = 20 * time.Second
 
 // SignatureChecker is implemented by the state of a node that can verify images.
 type SignatureChecker interface {
-	CheckSignature(context.Context, policy.NodeRules, worker.GatedImage) *worker.Refusal
+	CheckSignature(context.Context, policy.NodeRules, taskrun.GatedImage) *taskrun.Refusal
 }
 
 // imageUse is the image of one container.
@@ -37,8 +40,8 @@ type imageUse struct {
 
 // verifyImages returns why nodes would refuse each image under the rules, or nil. An image that could not be checked has
 // a refusal that is no verdict. That quotes no response, because the author of a pull request chooses the registry.
-func (rv *Reviewer) verifyImages(ctx context.Context, rules policy.NodeRules, source string, uses []imageUse) []*worker.Refusal {
-	refusals := make([]*worker.Refusal, len(uses))
+func (rv *Reviewer) verifyImages(ctx context.Context, rules policy.NodeRules, source string, uses []imageUse) []*taskrun.Refusal {
+	refusals := make([]*taskrun.Refusal, len(uses))
 	if len(rules.Signatures) == 0 {
 		return refusals
 	}
@@ -48,7 +51,7 @@ func (rv *Reviewer) verifyImages(ctx context.Context, rules policy.NodeRules, so
 	g.SetLimit(lookupConcurrency)
 	for i, use := range uses {
 		g.Go(func() error {
-			ctx := worker.PullAs(ctx, team.Scope{Source: source, Stack: use.stack})
+			ctx := runtime.PullAs(ctx, team.Scope{Source: source, Stack: use.stack})
 			refusals[i] = rv.verifyImage(ctx, rules, use)
 			return nil
 		})
@@ -57,12 +60,12 @@ func (rv *Reviewer) verifyImages(ctx context.Context, rules policy.NodeRules, so
 	return refusals
 }
 
-func (rv *Reviewer) verifyImage(ctx context.Context, rules policy.NodeRules, use imageUse) *worker.Refusal {
+func (rv *Reviewer) verifyImage(ctx context.Context, rules policy.NodeRules, use imageUse) *taskrun.Refusal {
 	c := use.container
-	unchecked := &worker.Refusal{Reason: *uncheckedImage(plannedImage{ref: c.Image}, "its signature could not be verified")}
-	image := worker.GatedImage{Stack: use.stack, Ref: c.Image, Digest: use.digest, Platform: c.Platform, IsBuilt: c.IsBuilt()}
+	unchecked := &taskrun.Refusal{Reason: *uncheckedImage(plannedImage{ref: c.Image}, "its signature could not be verified")}
+	image := taskrun.GatedImage{Stack: use.stack, Ref: c.Image, Digest: use.digest, Platform: c.Platform, IsBuilt: c.IsBuilt()}
 	if image.Digest == "" && needsCosign(rules, image) {
-		info, err := rv.resolveImage(ctx, reconcile.ImageRef{Image: c.Image, Platform: c.Platform, PullPolicy: c.PullPolicy}, false)
+		info, err := rv.resolveImage(ctx, images.Ref{Image: c.Image, Platform: c.Platform, PullPolicy: c.PullPolicy}, false)
 		if err != nil {
 			return unchecked
 		}
@@ -81,7 +84,7 @@ func (rv *Reviewer) verifyImage(ctx context.Context, rules policy.NodeRules, use
 }
 
 // needsCosign reports whether the verdict on an image depends on its digest.
-func needsCosign(rules policy.NodeRules, image worker.GatedImage) bool {
+func needsCosign(rules policy.NodeRules, image taskrun.GatedImage) bool {
 	name, err := reference.ParseNormalizedNamed(image.Ref)
 	if err != nil || image.IsBuilt || image.Ref == manifest.ScratchImage {
 		return false
@@ -90,7 +93,7 @@ func needsCosign(rules policy.NodeRules, image worker.GatedImage) bool {
 	return isFound && !rule.Unsigned
 }
 
-func (use imageUse) problem(refusal *worker.Refusal) manifest.Problem {
+func (use imageUse) problem(refusal *taskrun.Refusal) manifest.Problem {
 	p := manifest.Problem{Severity: manifest.Warn, Rule: refusal.ID, Stack: use.stack, Service: use.service, Message: refusal.Message}
 	if refusal.IsVerdict {
 		p.Severity = manifest.Error
@@ -104,10 +107,10 @@ func (rv *Reviewer) nodeRules() policy.NodeRules {
 }
 
 // addImageVerdicts blocks the steps whose tasks images.yaml would refuse, and warns where that is unknown.
-func (rv *Reviewer) addImageVerdicts(ctx context.Context, v *state.View, in *revision, steps []reconcile.Step) {
+func (rv *Reviewer) addImageVerdicts(ctx context.Context, v *state.View, in *revision, steps []plan.Step) {
 	rules := rv.nodeRules()
 	var uses []imageUse
-	var stepOf []*reconcile.Step
+	var stepOf []*plan.Step
 	for i := range steps {
 		for _, use := range startedImages(v, in, &steps[i]) {
 			uses = append(uses, use)
@@ -121,7 +124,7 @@ func (rv *Reviewer) addImageVerdicts(ctx context.Context, v *state.View, in *rev
 		})
 		switch needsScan := rules.Scan != nil && rules.Scan.Block != "" && use.digest == ""; {
 		case refusal != nil && refusal.IsVerdict:
-			step.Action = reconcile.ActBlock
+			step.Action = plan.ActBlock
 			step.Reason = refusal.Reason
 			step.Warnings = nil
 		case isReported:
@@ -136,15 +139,15 @@ func (rv *Reviewer) addImageVerdicts(ctx context.Context, v *state.View, in *rev
 
 // startedImages lists the images of the tasks that a step starts. For an update without new tasks, as of a scheduled job,
 // it lists those that are not resolved yet.
-func startedImages(v *state.View, in *revision, s *reconcile.Step) (uses []imageUse) {
+func startedImages(v *state.View, in *revision, s *plan.Step) (uses []imageUse) {
 	h := in.stack(s.Stack)
 	if h == nil || h.spec.Service(s.Service) == nil {
 		return nil
 	}
-	startsTasks := s.Action == reconcile.ActCreate || s.Action == reconcile.ActReplace || s.Action == reconcile.ActStart
+	startsTasks := s.Action == plan.ActCreate || s.Action == plan.ActReplace || s.Action == plan.ActStart
 	for _, c := range h.spec.Service(s.Service).StartOrder() {
-		digest := reconcile.PinnedDigest(v, s.Stack, s.Service, c)
-		if startsTasks || s.Action == reconcile.ActUpdate && digest == "" {
+		digest := images.PinnedDigest(v, s.Stack, s.Service, c)
+		if startsTasks || s.Action == plan.ActUpdate && digest == "" {
 			uses = append(uses, imageUse{s.Stack, s.Service, c, digest})
 		}
 	}
@@ -157,7 +160,7 @@ func releaseImages(v *state.View, stack, hash string) (uses []imageUse) {
 	for _, name := range release.Value.Names() {
 		spec := release.Value.Services[name]
 		for _, c := range v.ServiceSpec(spec).StartOrder() {
-			uses = append(uses, imageUse{stack, name, c, reconcile.DigestOf(v, stack, spec, c.Name)})
+			uses = append(uses, imageUse{stack, name, c, images.PinOf(v, stack, spec, c.Name)})
 		}
 	}
 	return uses
@@ -183,8 +186,8 @@ func (rv *Reviewer) addSignatureEffects(ctx context.Context, v *state.View, next
 		case !refusal.IsVerdict:
 			out.Problems = append(out.Problems, use.problem(refusal))
 		default:
-			isBlocked := reconcile.Review{Deny: api.IsSettled(out.Steps, use.stack)}
-			denial := reconcile.Review{Deny: true, Findings: []manifest.Problem{use.problem(refusal)}}
+			isBlocked := accept.Review{Deny: api.IsSettled(out.Steps, use.stack)}
+			denial := accept.Review{Deny: true, Findings: []manifest.Problem{use.problem(refusal)}}
 			addPolicyEffect(out, &v.Stacks.Ref(use.stack).Value, isBlocked, denial)
 		}
 	}

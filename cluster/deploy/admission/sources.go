@@ -17,7 +17,8 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/deploy/localsource"
 	"github.com/gitopsd/gitopsd/policy"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/accept"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -82,7 +83,7 @@ type Sources interface {
 	// Newest resolves the tip of a source without fetching it.
 	Newest(ctx context.Context, src Source) (manifest.Revision, error)
 	// Relation reports how a commit relates to an earlier one.
-	Relation(ctx context.Context, src Source, earlier, commit string) (reconcile.Relation, error)
+	Relation(ctx context.Context, src Source, earlier, commit string) (accept.Relation, error)
 	// Tidy deletes old checkouts.
 	Tidy() error
 	// Test checks access to a source step by step.
@@ -180,14 +181,14 @@ func (rv *Reviewer) ResolveTip(ctx context.Context, s state.Source) (manifest.Re
 	return rev, localsource.Explain(rv.View(), rv.cfg.ID, &s, err)
 }
 
-func (rv *Reviewer) relationToAccepted(ctx context.Context, s state.Source, rev manifest.Revision) (reconcile.Relation, error) {
+func (rv *Reviewer) relationToAccepted(ctx context.Context, s state.Source, rev manifest.Revision) (accept.Relation, error) {
 	switch {
 	case s.Accepted.Commit == "":
-		return reconcile.RelationFirst, nil
+		return accept.RelationFirst, nil
 	case s.TagRange != "" && isLowerVersion(rev.Ref, s.Accepted.Ref): // even if it is on another branch
-		return reconcile.RelationRewind, nil
+		return accept.RelationRewind, nil
 	case s.Accepted.Commit == rev.Commit:
-		return reconcile.RelationSame, nil
+		return accept.RelationSame, nil
 	}
 	src, err := rv.OpenSource(s)
 	if err != nil {
@@ -277,8 +278,8 @@ func (p *Pipeline) RecordError(ctx context.Context, source string, cause error) 
 	}
 	next := e.Value
 	next.Trouble = &why
-	plan := reconcile.Plan{
-		Steps: []reconcile.Step{{Action: reconcile.ActFail, Source: source, Reason: why}},
+	plan := plan.Plan{
+		Steps: []plan.Step{{Action: plan.ActFail, Source: source, Reason: why}},
 		Items: []state.Item{{state.Put(source, e.Version, next)}},
 	}
 	return p.ProposePlan(ctx, &plan, p.View())

@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/control/vault"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -24,7 +23,7 @@ func (p *Pipeline) loadWithStores(ctx context.Context, src Source, rev manifest.
 		return p.Severity == manifest.Error && p.Stack == ""
 	})
 	unread, err := stores.Supply(ctx, p.Leader, src.Name, loaded.Bundle.StoreReads, isPartial)
-	if err == nil && loaded.valuesVersion != secrets.ValuesVersion(p.View(), src.Name) {
+	if err == nil && loaded.valuesVersion != vault.ValuesVersion(p.View(), src.Name) {
 		loaded, err = p.load(ctx, src, rev)
 	}
 	if err != nil {
@@ -51,7 +50,7 @@ func (rv *Reviewer) failRefused(loaded *Loaded) {
 		if rv.cfg.Secrets.Stores == nil {
 			return ""
 		}
-		origin := reconcile.UnreadOrigin(p) // a bundle from a client has no StoreReads
+		origin := p.Subject // a bundle from a client has no StoreReads
 		store, path, _ := strings.Cut(origin, ":")
 		if why := rv.cfg.Secrets.Stores.Refusal(source, manifest.StoreRead{Store: store, Path: path}); why != "" {
 			return "cannot read " + origin + ": " + why

@@ -10,9 +10,11 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/control/vault"
-	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/policy"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/accept"
+	"github.com/gitopsd/gitopsd/reconcile/nodes"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/team"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -21,11 +23,11 @@ import (
 // teamChecker returns the checker of a source under the active policy.
 func (rv *Reviewer) teamChecker(v *state.View, source string, found []manifest.FoundStack) *team.Checker {
 	var settings team.Settings
-	var nodes []team.Node
+	var candidates []team.Node
 	if engine := rv.engine.Load(); engine != nil && len(engine.Teams().Sources) > 0 {
-		settings, nodes = engine.Teams(), reconcile.TeamNodes(v)
+		settings, candidates = engine.Teams(), nodes.TeamNodes(v)
 	}
-	return team.NewChecker(v, settings, source, nodes, found)
+	return team.NewChecker(v, settings, source, candidates, found)
 }
 
 // narrowPorts applies [team.Limits.NarrowPorts] to the ports as they were rendered, and returns its notices by stack.
@@ -51,7 +53,7 @@ func (in *revision) narrowPorts(engine *policy.Engine) map[string][]manifest.Pro
 
 // reviewTeam adds to the reviews what the source may not use. The result depends on the other stacks, so it is
 // never cached.
-func (rv *Reviewer) reviewTeam(v *state.View, input reconcile.Intake, in *revision) map[string]reconcile.Review {
+func (rv *Reviewer) reviewTeam(v *state.View, input accept.Intake, in *revision) map[string]accept.Review {
 	checker := rv.teamChecker(v, input.Source, input.Bundle.Found)
 	input.Reviews = maps.Clone(input.Reviews)
 	deny := func(stack string, problems []manifest.Problem) {
@@ -72,8 +74,8 @@ func (rv *Reviewer) reviewTeam(v *state.View, input reconcile.Intake, in *revisi
 	over := checker.CheckQuota(candidates, nil)
 	if len(over) > 0 { // the same revision may shrink or remove other stacks
 		freed := map[string]bool{}
-		for _, step := range reconcile.Accept(v, input).Steps {
-			if step.Service == "" && (step.Action == reconcile.ActAccept || step.Action == reconcile.ActRemove) {
+		for _, step := range accept.Revision(v, input).Steps {
+			if step.Service == "" && (step.Action == plan.ActAccept || step.Action == plan.ActRemove) {
 				freed[step.Stack] = true
 			}
 		}
@@ -128,7 +130,7 @@ func (p *Pipeline) retryTeamBlocks(ctx context.Context) error {
 		if in == nil || e.Value.Trouble != nil || e.Value.Accepted != in.loaded.Bundle.Revision {
 			continue
 		}
-		if err := p.accept(ctx, source, reconcile.RelationSame); err != nil {
+		if err := p.accept(ctx, source, accept.RelationSame); err != nil {
 			return err
 		}
 	}
@@ -142,7 +144,7 @@ type privateImage struct{ stack, container, ref, platform string }
 // privateImages returns the images for which a stack must prove its own access. Nodes use an image that they have
 // without asking its registry. Images that the stack already runs are exempt, so an outage blocks no other change.
 func privateImages(v *state.View, source string, st *manifest.Stack) (out []privateImage) {
-	isGuarded := secrets.GuardedImages(v, team.Scope{Source: source, Stack: st.Name})
+	isGuarded := vault.GuardedImages(v, team.Scope{Source: source, Stack: st.Name})
 	if isGuarded == nil {
 		return nil
 	}
@@ -209,7 +211,7 @@ func (rv *Reviewer) proveImageAccess(ctx context.Context, in *revision) {
 
 // pullAs returns a context in which registries get the login of one of the revision's stacks.
 func (in *revision) pullAs(ctx context.Context, stack string) context.Context {
-	return worker.PullAs(ctx, team.Scope{Source: in.loaded.Bundle.Source, Stack: stack})
+	return runtime.PullAs(ctx, team.Scope{Source: in.loaded.Bundle.Source, Stack: stack})
 }
 
 func (in *revision) privateImageProblems(v *state.View, st *manifest.Stack) (out []manifest.Problem) {
@@ -218,7 +220,7 @@ func (in *revision) privateImageProblems(v *state.View, st *manifest.Stack) (out
 		why := "image " + image.ref + " was not checked yet; run `gitopsctl sync`"
 		if err, asked := in.access[image]; asked && err == nil {
 			continue
-		} else if errors.Is(err, worker.ErrImageDenied) {
+		} else if errors.Is(err, runtime.ErrImageDenied) {
 			why = describeDenial(v, team.Scope{Source: source, Stack: st.Name}, image.ref)
 		} else if asked {
 			why = err.Error()
@@ -235,8 +237,8 @@ func (in *revision) privateImageProblems(v *state.View, st *manifest.Stack) (out
 
 // describeDenial replaces the runtime's text, which names accounts and may advise a login that all sources could use.
 func describeDenial(v *state.View, user team.Scope, image string) string {
-	registry := secrets.RegistryOf(image)
-	if _, scope, ok := secrets.FindLogin(v, registry, user); ok {
+	registry := vault.RegistryOf(image)
+	if _, scope, ok := vault.FindLogin(v, registry, user); ok {
 		return fmt.Sprintf("image %s does not exist, or its registry rejected the login for %s; renew that with "+
 			"`gitopsctl registry login %s --username USER%s`, or add one with --source %s",
 			image, scope, registry, scope.Flags(), team.Of(user.Source))

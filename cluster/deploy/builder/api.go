@@ -13,11 +13,12 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/builds"
+	"github.com/gitopsd/gitopsd/reconcile/operate"
 )
 
 func retry(ctx context.Context, r feature.Request, _ struct{}) (api.Result, error) {
-	changes := reconcile.RetryBuilds(r.Leader.View(), r.Stack)
+	changes := operate.RetryBuilds(r.Leader.View(), r.Stack)
 	if len(changes) == 0 {
 		return api.Result{}, api.Conflictf("stack %q has no failed build; see `gitopsctl build ls`", r.Stack)
 	}
@@ -28,7 +29,7 @@ func (b *builder) list(_ context.Context, reader api.Reader, q api.StackQuery) (
 	stacks, err := reader.Stacks(q.Stack)
 	view, out := b.View(), []api.BuildInfo{}
 	for _, stack := range stacks {
-		for name, e := range reconcile.Builds.Below(view, stack+"/") {
+		for name, e := range builds.Builds.Below(view, stack+"/") {
 			build := e.Value
 			node, _ := view.Nodes.Get(build.Node)
 			out = append(out, api.BuildInfo{
@@ -44,19 +45,19 @@ func (b *builder) list(_ context.Context, reader api.Reader, q api.StackQuery) (
 }
 
 func (b *builder) streamLog(ctx context.Context, reader api.Reader, q api.BuildLogQuery, w io.Writer) error {
-	builds, err := b.list(ctx, reader, api.StackQuery{Stack: q.Stack})
+	infos, err := b.list(ctx, reader, api.StackQuery{Stack: q.Stack})
 	if err != nil {
 		return err
 	}
-	at := slices.IndexFunc(builds, func(i api.BuildInfo) bool {
+	at := slices.IndexFunc(infos, func(i api.BuildInfo) bool {
 		return i.NodeName != "" && strings.HasPrefix(i.ID, q.ID) && cmp.Or(q.Service, i.Service) == i.Service
 	})
 	if at < 0 {
 		return api.NotFoundf("started build of", path.Join(q.Stack, q.Service, q.ID), nil)
 	}
-	q.Stack, q.ID = builds[at].Stack, builds[at].ID
+	q.Stack, q.ID = infos[at].Stack, infos[at].ID
 	name := q.Stack + "/" + q.ID
-	e, _ := reconcile.Builds.Get(b.View(), name)
+	e, _ := builds.Builds.Get(b.View(), name)
 	client, err := b.Peers.Forward(ctx, e.Value.Node).Client()
 	if err != nil {
 		return err

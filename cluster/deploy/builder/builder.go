@@ -1,6 +1,6 @@
 // Package builder builds the images of accepted revisions with BuildKit.
 //
-// The leader keeps a record for each image that a stack needs (reconcile.PlanBuilds). A server that
+// The leader keeps a record for each image that a stack needs (builds.Plan). A server that
 // has buildkitd and buildctl claims a pending record, builds it and stores the digest. Other nodes
 // copy the image when a task needs it.
 //
@@ -28,8 +28,9 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/cluster/control/transfer"
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
+	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/cluster/worker"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/builds"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -42,8 +43,8 @@ const (
 
 // Images is the node's image store.
 type Images interface {
-	replication.ImageShare
-	Local(ctx context.Context, ref, platform string) (worker.Image, error)
+	transfer.ImageShare
+	Local(ctx context.Context, ref, platform string) (runtime.Image, error)
 }
 
 // Config holds what a node builds with.
@@ -75,7 +76,7 @@ func New(host feature.Host, cfg Config) feature.Feature {
 func runQueue(ctx context.Context, leader control.Leader) error {
 	var planned uint64
 	return periodic.Follow(ctx, leader, func(view *state.View, _ uint64) error {
-		switch err := control.ProposeAll(ctx, leader, "leader", reconcile.PlanBuilds(view, planned)); {
+		switch err := control.ProposeAll(ctx, leader, "leader", builds.Plan(view, planned)); {
 		case err == nil:
 			planned = view.Index
 		case !errors.Is(err, control.ErrConflict):
@@ -92,7 +93,7 @@ func (b *builder) run(ctx context.Context, _ control.State) error {
 	}
 	Cleanup(b.cfg)
 	queue := periodic.Work{Name: "build", Log: b.State, WakesOn: func(view *state.View, seen uint64) bool {
-		return reconcile.Builds.Changed(view, seen) || control.TablesChanged(view, seen, "nodes")
+		return builds.Builds.Changed(view, seen) || control.TablesChanged(view, seen, "nodes")
 	}}
 	return queue.Run(ctx, func(ctx context.Context, view *state.View) (recheck time.Duration, _ error) {
 		b.removeUnusedFiles(view)
@@ -110,15 +111,15 @@ func (b *builder) run(ctx context.Context, _ control.State) error {
 // work claims or declines one build, the oldest first, and a repeated one last. It reports whether any build waits
 // for its next attempt, or for BuildKit to be installed here.
 func (b *builder) work(ctx context.Context, view *state.View) (waiting bool, err error) {
-	var next state.Entry[reconcile.Build]
+	var next state.Entry[builds.Build]
 	var name string
 	seen := b.seen
 	b.seen = map[uint64]time.Time{}
-	for candidate, e := range reconcile.Builds.All(view) {
+	for candidate, e := range builds.Builds.All(view) {
 		build := &e.Value
 		declined := slices.Contains(build.Declined, b.ID)
-		wasInterrupted := build.Phase == reconcile.BuildRunning && build.Node == b.ID
-		isOffered := build.Phase == reconcile.BuildPending && (declined || slices.Contains(build.Builders(view), b.ID))
+		wasInterrupted := build.Phase == builds.BuildRunning && build.Node == b.ID
+		isOffered := build.Phase == builds.BuildPending && (declined || slices.Contains(build.Builders(view), b.ID))
 		b.seen[e.Version] = cmp.Or(seen[e.Version], time.Now())
 		attempts := cmp.Compare(build.Failures+build.Waits, next.Value.Failures+next.Value.Waits)
 		switch _, c := build.Input(view); {
@@ -135,17 +136,17 @@ func (b *builder) work(ctx context.Context, view *state.View) (waiting bool, err
 	build := next.Value
 	switch {
 	case !isInstalled():
-		build.Phase, build.Declined = reconcile.BuildPending, append(build.Declined, b.ID)
+		build.Phase, build.Declined = builds.BuildPending, append(build.Declined, b.ID)
 	case build.Starts >= maxStarts:
-		build.Phase, build.Starts = reconcile.BuildFailed, 0
+		build.Phase, build.Starts = builds.BuildFailed, 0
 		build.Error = fmt.Sprintf("its server stopped during each of %d attempts; check the server's memory", maxStarts)
 	default:
-		build.Phase, build.Node, build.Starts, build.Declined = reconcile.BuildRunning, b.ID, build.Starts+1, nil
+		build.Phase, build.Node, build.Starts, build.Declined = builds.BuildRunning, b.ID, build.Starts+1, nil
 		if build.Digest == "" {
 			_ = os.Remove(b.logFile(name)) // readers must not follow the log of an earlier attempt
 		}
 	}
-	if err := b.put(ctx, name, next.Version, build); err != nil || build.Phase != reconcile.BuildRunning {
+	if err := b.put(ctx, name, next.Version, build); err != nil || build.Phase != builds.BuildRunning {
 		return waiting, err
 	}
 	return false, b.buildAndRecord(ctx, view, name, build)
@@ -157,8 +158,8 @@ func isInstalled() bool {
 	return daemonErr == nil && clientErr == nil
 }
 
-func (b *builder) put(ctx context.Context, name string, version uint64, build reconcile.Build) error {
-	item := state.Item{reconcile.Builds.Put(name, version, build)}
+func (b *builder) put(ctx context.Context, name string, version uint64, build builds.Build) error {
+	item := state.Item{builds.Builds.Put(name, version, build)}
 	res, err := b.Propose(ctx, state.Command{Actor: "node/" + b.ID, Items: []state.Item{item}})
 	if err == nil {
 		control.Await(ctx, b, res.Index)
@@ -167,12 +168,12 @@ func (b *builder) put(ctx context.Context, name string, version uint64, build re
 }
 
 // claimed returns a build's record and whether this node is still meant to run it.
-func (b *builder) claimed(view *state.View, name string) (state.Entry[reconcile.Build], bool) {
-	e, _ := reconcile.Builds.Get(view, name)
-	return e, e.Value.Phase == reconcile.BuildRunning && e.Value.Node == b.ID
+func (b *builder) claimed(view *state.View, name string) (state.Entry[builds.Build], bool) {
+	e, _ := builds.Builds.Get(view, name)
+	return e, e.Value.Phase == builds.BuildRunning && e.Value.Node == b.ID
 }
 
-func (b *builder) buildAndRecord(ctx context.Context, view *state.View, name string, build reconcile.Build) error {
+func (b *builder) buildAndRecord(ctx context.Context, view *state.View, name string, build builds.Build) error {
 	buildCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	go func() {
@@ -196,7 +197,7 @@ func (b *builder) buildAndRecord(ctx context.Context, view *state.View, name str
 		recordFailure(&e.Value, failure, message)
 		b.Logger.Warn("build failed", "stack", build.Stack, "service", build.Container, "err", message)
 	} else {
-		e.Value.Phase, e.Value.Digest, e.Value.Bases = reconcile.BuildSucceeded, digest, j.record.Bases
+		e.Value.Phase, e.Value.Digest, e.Value.Bases = builds.BuildSucceeded, digest, j.record.Bases
 		e.Value.ForgetFailures()
 	}
 	return b.put(ctx, name, e.Version, e.Value)
@@ -220,7 +221,7 @@ func (b *builder) removeUnusedFiles(view *state.View) {
 		files, _ := os.ReadDir(b.stackDir(stack.Name()))
 		for _, f := range files {
 			name, isLog := strings.CutSuffix(stack.Name()+"/"+f.Name(), ".log")
-			if isLog && view.Records.Ref(reconcile.Builds.Key(name)) == nil {
+			if isLog && view.Records.Ref(builds.Builds.Key(name)) == nil {
 				_ = os.Remove(b.logFile(name))
 			}
 		}

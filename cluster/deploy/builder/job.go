@@ -19,9 +19,9 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
+	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/cluster/store/blob"
-	"github.com/gitopsd/gitopsd/cluster/worker"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/builds"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/team"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -34,7 +34,7 @@ const pollInterval = 50 * time.Millisecond
 type job struct {
 	*builder
 	name      string
-	record    reconcile.Build
+	record    builds.Build
 	service   *manifest.Service
 	container *manifest.Container
 	log       *buildLog
@@ -46,7 +46,7 @@ type job struct {
 
 // build returns the digest of the image, which is then in the node's image store.
 func (j *job) build(ctx context.Context) (digest string, err error) {
-	ctx = worker.PullAs(ctx, team.ScopeOfStack(j.View(), j.record.Stack))
+	ctx = runtime.PullAs(ctx, team.ScopeOfStack(j.View(), j.record.Stack))
 	c := j.container
 	if known := j.record.Digest; known != "" {
 		if _, err := j.cfg.Images.Local(ctx, c.Image+"@"+known, j.record.Platform); err == nil {

@@ -5,8 +5,8 @@ import (
 	"regexp"
 	"time"
 
-	"github.com/gitopsd/gitopsd/cluster/worker"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/cluster/runtime"
+	"github.com/gitopsd/gitopsd/reconcile/builds"
 )
 
 // This file decides whether and when a failed build is repeated.
@@ -29,10 +29,10 @@ var (
 )
 
 // recordFailure queues a build again, unless its attempts are used up. Only one that awaits a registry has no error.
-func recordFailure(b *reconcile.Build, failure error, message string) {
-	isAway := errors.Is(failure, errBaseImage) && errors.Is(failure, worker.ErrUnavailable)
-	isLate := errors.Is(failure, worker.ErrImageMissing) && b.Waits < missingWaits
-	b.Phase, b.Awaits = reconcile.BuildPending, ""
+func recordFailure(b *builds.Build, failure error, message string) {
+	isAway := errors.Is(failure, errBaseImage) && errors.Is(failure, runtime.ErrUnavailable)
+	isLate := errors.Is(failure, runtime.ErrImageMissing) && b.Waits < missingWaits
+	b.Phase, b.Awaits = builds.BuildPending, ""
 	if isAway || isLate {
 		b.Waits++
 	} else {
@@ -44,11 +44,11 @@ func recordFailure(b *reconcile.Build, failure error, message string) {
 	}
 	b.Error = message
 	if b.Failures >= maxFailures || errors.Is(failure, errTimeout) || invalidDockerfile.MatchString(message) {
-		b.Phase = reconcile.BuildFailed
+		b.Phase = builds.BuildFailed
 	}
 }
 
 // isPausing reports whether a build is not to be repeated yet. since is when this node first saw the record.
-func isPausing(b *reconcile.Build, since time.Time) bool {
+func isPausing(b *builds.Build, since time.Time) bool {
 	return time.Since(since) < min(time.Duration(b.Failures+b.Waits)*pauseStep, maxPause)
 }

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gitopsd/gitopsd/cluster/worker"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/cluster/runtime"
+	"github.com/gitopsd/gitopsd/reconcile/builds"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -23,14 +23,14 @@ func TestAttempts(t *testing.T) {
 		"step":             {errors.New(`process "/bin/sh -c echo dockerfile parse error" did not complete successfully`), 3, 0},
 		"syntax":           {errors.New("dockerfile parse error on line 2: unknown instruction: RUM"), 1, 0},
 		"timeout":          {fmt.Errorf("%w after 2s", errTimeout), 1, 0},
-		"containerd away":  {worker.ErrUnavailable, 3, 0},
-		"registry away":    {ofBase(worker.ErrUnavailable), endless, quietWaits},
-		"base not pushed":  {ofBase(worker.ErrImageMissing), missingWaits + 3, 0},
-		"base needs login": {ofBase(worker.ErrImageDenied), 3, 0},
+		"containerd away":  {runtime.ErrUnavailable, 3, 0},
+		"registry away":    {ofBase(runtime.ErrUnavailable), endless, quietWaits},
+		"base not pushed":  {ofBase(runtime.ErrImageMissing), missingWaits + 3, 0},
+		"base needs login": {ofBase(runtime.ErrImageDenied), 3, 0},
 	} {
-		var b reconcile.Build
+		var b builds.Build
 		attempts, quiet := 0, 0
-		for ; b.Phase != reconcile.BuildFailed && attempts < endless; attempts++ {
+		for ; b.Phase != builds.BuildFailed && attempts < endless; attempts++ {
 			recordFailure(&b, c.failure, c.failure.Error())
 			if b.Error == "" {
 				quiet++
@@ -46,13 +46,13 @@ func TestAttempts(t *testing.T) {
 }
 
 func TestReportedFailureStaysWhileTheRegistryIsAway(t *testing.T) {
-	var b reconcile.Build
+	var b builds.Build
 	if isPausing(&b, time.Now()) {
 		t.Error("a first attempt waits")
 	}
 	recordFailure(&b, errors.New("step"), "step")
-	recordFailure(&b, errors.Join(errBaseImage, worker.ErrUnavailable), "away")
-	if b.Error == "" || b.Failures != 1 || b.Phase != reconcile.BuildPending {
+	recordFailure(&b, errors.Join(errBaseImage, runtime.ErrUnavailable), "away")
+	if b.Error == "" || b.Failures != 1 || b.Phase != builds.BuildPending {
 		t.Errorf("the record is %+v", b)
 	}
 }

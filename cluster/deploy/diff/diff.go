@@ -15,9 +15,11 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control/peer"
 	"github.com/gitopsd/gitopsd/cluster/deploy/filediff"
 	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -38,7 +40,7 @@ func New(host feature.Host) feature.Feature {
 	list := func(ctx context.Context, r api.Reader, q api.StackQuery) ([]api.Difference, error) {
 		stacks, err := r.Stacks(q.Stack)
 		v, _ := host.Worker.OwnView(host.View())
-		c := comparison{v: v, open: host.Blobs.Open, planner: host.Planner, age: host.Fresh.Age, plans: map[string]plan{}}
+		c := comparison{v: v, open: host.Blobs.Open, planner: host.Planner, age: host.Fresh.Age, plans: map[string]sourcePlan{}}
 		out := []api.Difference{}
 		for _, name := range stacks {
 			out = append(out, c.compareStack(ctx, name)...)
@@ -53,40 +55,40 @@ type comparison struct {
 	v       *state.View
 	open    filediff.Opener
 	planner api.Planner
-	age     func() time.Duration // since the last contact with the leader
-	plans   map[string]plan      // by source
+	age     func() time.Duration  // since the last contact with the leader
+	plans   map[string]sourcePlan // by source
 }
 
-type plan struct {
+type sourcePlan struct {
 	api.Preview
 	err error
 }
 
 // compareStack returns nothing only if the stack runs what Git asks for.
 func (c *comparison) compareStack(ctx context.Context, name string) (out []api.Difference) {
-	status, ok := reconcile.StatusOf(c.v, name)
+	st, ok := status.OfStack(c.v, name)
 	if !ok {
 		return nil
 	}
-	if len(status.Unapplied) > 0 {
-		d := difference(name, "", manifest.Revision{}, asDrift(status.Unapplied))
-		d.Git = status.Revision
-		d.Reason = status.Reasons[slices.IndexFunc(status.Reasons, func(why state.Reason) bool { return why.ID == state.ReasonNetworkKept })]
+	if len(st.Unapplied) > 0 {
+		d := difference(name, "", manifest.Revision{}, asDrift(st.Unapplied))
+		d.Git = st.Revision
+		d.Reason = st.Reasons[slices.IndexFunc(st.Reasons, func(why state.Reason) bool { return why.ID == state.ReasonNetworkKept })]
 		out = append(out, d)
 	}
-	if status.Sync != reconcile.Synced {
-		out = append(out, c.compareVersions(ctx, &status)...)
+	if st.Sync != status.Synced {
+		out = append(out, c.compareVersions(ctx, &st)...)
 	}
-	return slices.Concat(out, c.findKept(&status, out), c.findStopped(&status), c.findUnchecked(&status))
+	return slices.Concat(out, c.findKept(&st, out), c.findStopped(&st), c.findUnchecked(&st))
 }
 
 // findKept returns the stack or the services that have left Git and stay because pruning is off, unless they are listed.
-func (c *comparison) findKept(status *reconcile.StackStatus, listed []api.Difference) (out []api.Difference) {
+func (c *comparison) findKept(status *status.StackStatus, listed []api.Difference) (out []api.Difference) {
 	stack := &c.v.Stacks.Ref(status.Name).Value
 	add := func(service string, running manifest.Revision) {
 		d := difference(status.Name, service, running, onlyRunning)
 		d.Git = status.Revision
-		d.Reason = state.Reason{ID: reconcile.ReasonPruned, Message: "no longer in Git; kept because pruning is off"}
+		d.Reason = state.Reason{ID: plan.ReasonPruned, Message: "no longer in Git; kept because pruning is off"}
 		if !slices.ContainsFunc(listed, func(other api.Difference) bool { return other.Task == d.Task }) {
 			out = append(out, d)
 		}
@@ -107,7 +109,7 @@ func (c *comparison) findKept(status *reconcile.StackStatus, listed []api.Differ
 }
 
 // findUnchecked returns an entry if this node cannot know what Git asks of a stack.
-func (c *comparison) findUnchecked(status *reconcile.StackStatus) []api.Difference {
+func (c *comparison) findUnchecked(status *status.StackStatus) []api.Difference {
 	drift := state.Drift{Kind: api.DriftUnchecked}
 	switch src, _ := c.v.Sources.Get(status.Source); {
 	case c.age() >= peer.StallTimeout:
@@ -122,7 +124,7 @@ func (c *comparison) findUnchecked(status *reconcile.StackStatus) []api.Differen
 }
 
 // findStopped returns the services that an operator keeps from running.
-func (c *comparison) findStopped(status *reconcile.StackStatus) (out []api.Difference) {
+func (c *comparison) findStopped(status *status.StackStatus) (out []api.Difference) {
 	add := func(service, cause string, drift state.Drift) {
 		drift.Kind = api.DriftField
 		d := difference(status.Name, service, manifest.Revision{}, []state.Drift{drift})
@@ -143,7 +145,7 @@ func (c *comparison) findStopped(status *reconcile.StackStatus) (out []api.Diffe
 		replicas := state.Drift{Path: "replicas", Have: "0", Want: strconv.Itoa(svc.Desired)}
 		isFinished := svc.Completed >= svc.Desired
 		switch {
-		case !isStopped || svc.Reason.ID == reconcile.ReasonPruned:
+		case !isStopped || svc.Reason.ID == plan.ReasonPruned:
 		case svc.Schedule != nil && !svc.Schedule.Suspend:
 			add(svc.Name, hold.Reason.Message, state.Drift{Path: "schedule", Have: "stopped", Want: "active"})
 		case !isFinished:
@@ -159,18 +161,18 @@ func (c *comparison) findStopped(status *reconcile.StackStatus) (out []api.Diffe
 }
 
 // compareVersions compares a stack that is not Synced with Git.
-func (c *comparison) compareVersions(ctx context.Context, status *reconcile.StackStatus) (out []api.Difference) {
-	name := status.Name
+func (c *comparison) compareVersions(ctx context.Context, st *status.StackStatus) (out []api.Difference) {
+	name := st.Name
 	stack := &c.v.Stacks.Ref(name).Value
 	src, _ := c.v.Sources.Get(stack.Source)
 	git, why := src.Value.Seen, state.Reason{}
-	if len(status.Reasons) > 0 {
-		why = status.Reasons[0]
+	if len(st.Reasons) > 0 {
+		why = st.Reasons[0]
 	}
 	isRunning := stack.Applied != nil && stack.Applied.Release == stack.Wanted.Release &&
 		stack.Outcome.Kind == state.Deployed && !stack.Removing
 	switch wanted := c.v.Releases.Ref(stack.Wanted.Release); {
-	case status.Sync == reconcile.Failed || stack.Wanted.Decision == state.DecisionBlocked && !stack.Wanted.IsHeld():
+	case st.Sync == status.Failed || stack.Wanted.Decision == state.DecisionBlocked && !stack.Wanted.IsHeld():
 		isRunning = false // there is no release to compare with
 	case len(src.Value.Waiting) > 0, stack.Wanted.IsHeld(), wanted == nil && !stack.Removing && !stack.Wanted.Removal():
 		p := c.planOf(ctx, src.Value)
@@ -178,8 +180,8 @@ func (c *comparison) compareVersions(ctx context.Context, status *reconcile.Stac
 		if p.err != nil {
 			why.Message += "; cannot compare with Git: " + p.err.Error()
 		}
-		isRunning = isRunning && p.err == nil && !slices.ContainsFunc(p.Steps, func(s reconcile.Step) bool {
-			return s.Stack == name || s.Reason.ID == reconcile.ReasonUnsigned
+		isRunning = isRunning && p.err == nil && !slices.ContainsFunc(p.Steps, func(s plan.Step) bool {
+			return s.Stack == name || s.Reason.ID == accept.ReasonUnsigned
 		})
 	case stack.Removing || wanted == nil:
 		out = c.compareRelease(stack, state.Release{})
@@ -259,7 +261,7 @@ func (c *comparison) compareService(stack, name, wanted string) (out []api.Diffe
 }
 
 // planOf plans a source's newest revision. The cluster does not store the releases that it may not apply yet.
-func (c *comparison) planOf(ctx context.Context, src state.Source) plan {
+func (c *comparison) planOf(ctx context.Context, src state.Source) sourcePlan {
 	p, known := c.plans[src.Name]
 	if !known {
 		ctx, cancel := context.WithTimeout(ctx, planTimeout)
@@ -280,7 +282,7 @@ func (c *comparison) planOf(ctx context.Context, src state.Source) plan {
 	return p
 }
 
-func (c *comparison) fromPlan(steps []reconcile.Step, stack string) (out []api.Difference) {
+func (c *comparison) fromPlan(steps []plan.Step, stack string) (out []api.Difference) {
 	for _, s := range steps {
 		svc, _ := c.v.Services.Get(state.ServiceKey(stack, s.Service))
 		running := svc.Value.Revision
@@ -288,9 +290,9 @@ func (c *comparison) fromPlan(steps []reconcile.Step, stack string) (out []api.D
 		case s.Stack != stack || s.Volume != "":
 		case len(s.Fields) > 0:
 			out = append(out, difference(stack, s.Service, running, asDrift(s.Fields)))
-		case s.Service != "" && s.Action == reconcile.ActCreate:
+		case s.Service != "" && s.Action == plan.ActCreate:
 			out = append(out, difference(stack, s.Service, running, onlyInGit))
-		case s.Service != "" && s.Action == reconcile.ActRemove:
+		case s.Service != "" && s.Action == plan.ActRemove:
 			out = append(out, difference(stack, s.Service, running, onlyRunning))
 		}
 	}

@@ -132,11 +132,8 @@ type PipelineFinder interface {
 
 var _ PipelineFinder = (*gitlab)(nil)
 
-// Source is a Git source with its plaintext credentials.
-type Source = admission.Source
-
 // OpenSource unseals the credentials of a source.
-func OpenSource(vault *secrets.Vault, s state.Source) (src Source, err error) {
+func OpenSource(vault *vault.Vault, s state.Source) (src admission.Source, err error) {
 	src.Source = s
 	if s.Auth != "" {
 		err = vault.OpenJSON(s.Auth, &src.Credentials)
@@ -145,13 +142,13 @@ func OpenSource(vault *secrets.Vault, s state.Source) (src Source, err error) {
 }
 
 // Settings returns the forge settings of a source. They are zero if it has none.
-func Settings(src Source) (spec api.ForgeSpec) {
+func Settings(src admission.Source) (spec api.ForgeSpec) {
 	_ = json.Unmarshal([]byte(src.Credentials.Forge), &spec) // empty, or written by ForgeSpec.Encode
 	return spec
 }
 
 // New returns the client for a source. It does not use the network.
-func New(src Source) (Client, error) {
+func New(src admission.Source) (Client, error) {
 	spec := Settings(src)
 	root, repository, err := Locate(src)
 	if err != nil {
@@ -198,7 +195,7 @@ var apiPaths = map[string]string{"github": "/api/v3", "gitlab": "/api/v4", "gite
 var sshAliases = map[string]string{"ssh.github.com": "github.com", "altssh.gitlab.com": "gitlab.com"}
 
 // Locate returns the root of the REST API and the path of the repository, such as acme/apps.
-func Locate(src Source) (root, repository string, err error) {
+func Locate(src admission.Source) (root, repository string, err error) {
 	spec, address := Settings(src), src.URL
 	apiPath, ok := apiPaths[spec.Kind]
 	if !ok {

@@ -24,7 +24,7 @@ import (
 
 const testToken = "the-secret-token"
 
-func sourceAt(url string, spec api.ForgeSpec) Source {
+func sourceAt(url string, spec api.ForgeSpec) admission.Source {
 	return admission.SourceOf(api.SourceSpec{URL: url, Token: testToken, Forge: &spec})
 }
 

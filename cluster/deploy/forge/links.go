@@ -5,6 +5,8 @@ import (
 	"net/url"
 	"strconv"
 	"strings"
+
+	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
 )
 
 // publicForges maps hosts to the kind of their forge, for sources without forge settings.
@@ -19,7 +21,7 @@ type Links struct {
 }
 
 // LinksOf returns the links of a source. They contain no credentials.
-func LinksOf(src Source) Links {
+func LinksOf(src admission.Source) Links {
 	spec, address := Settings(src), src.URL
 	if !strings.Contains(address, "://") {
 		address = "ssh://" + strings.Replace(address, ":", "/", 1)

@@ -1,6 +1,10 @@
 package forge
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
+)
 
 func TestLinks(t *testing.T) {
 	for _, c := range []struct{ url, settings, want string }{
@@ -14,7 +18,7 @@ func TestLinks(t *testing.T) {
 		{"https://git.test/a/b.git", "", ""},
 		{"/srv/apps.git", "", ""},
 	} {
-		var src Source
+		var src admission.Source
 		src.URL, src.Credentials.Forge = c.url, c.settings
 		if got := LinksOf(src).File("c1", "a >b.yaml", 7); got != c.want {
 			t.Errorf("%s: %q, want %q", c.url, got, c.want)
@@ -29,7 +33,7 @@ func TestEditorLinks(t *testing.T) {
 		"https://codeberg.org/a/b.git":      "https://codeberg.org/a/b/_edit/env/prod/a%20%23b.yaml",
 		"https://git.test/unknown/kind.git": "",
 	} {
-		var src Source
+		var src admission.Source
 		src.URL = url
 		if got := LinksOf(src).Editor("env/prod", "a #b.yaml"); got != want {
 			t.Errorf("%s: %q, want %q", url, got, want)

@@ -18,7 +18,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/cluster/data/disklook"
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -114,7 +114,7 @@ func askServers(ctx context.Context, host feature.Host, dir string, last survey)
 	}
 	look := state.HostLook{}
 	for _, id := range servers {
-		if !reconcile.IsNodeLost(v, id) {
+		if !nodes.IsLost(v, id) {
 			look.Set(id, dir, state.NoAnswer)
 		}
 	}

@@ -14,8 +14,8 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/deploy/analysis"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/autoscale"
+	"github.com/gitopsd/gitopsd/reconcile/scaling"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -24,7 +24,7 @@ const scaleTimeout = 10 * time.Second
 
 // scaling is the sampling state of a service. The loop owns due and busy; the single running
 // sampler owns the rest.
-type scaling struct {
+type scalingState struct {
 	due    time.Time // log time; zero means immediately
 	busy   bool
 	memory autoscale.Memory
@@ -60,7 +60,7 @@ func (c *controller) startScaling(ctx context.Context, g *errgroup.Group, view *
 			samples := c.sampleMetrics(ctx, view, key, s)
 			err := c.Do(ctx, func() error {
 				view := c.View()
-				plan, memory := reconcile.Scale(view, key, samples, s.memory, c.Now())
+				plan, memory := scaling.Scale(view, key, samples, s.memory, c.Now())
 				s.memory = memory
 				if plan.Empty() {
 					return nil
@@ -79,7 +79,7 @@ func (c *controller) startScaling(ctx context.Context, g *errgroup.Group, view *
 }
 
 // sampleMetrics samples all metrics of a service.
-func (c *controller) sampleMetrics(ctx context.Context, view *state.View, key string, s *scaling) []autoscale.Sample {
+func (c *controller) sampleMetrics(ctx context.Context, view *state.View, key string, s *scalingState) []autoscale.Sample {
 	svc, _ := view.Services.Get(key)
 	spec, _ := view.Specs.Get(svc.Value.Target)
 	policy := spec.Value.Service.Autoscale

@@ -16,11 +16,11 @@ import (
 type controller struct {
 	*Meter
 	control.Leader
-	seen    uint64               // index up to which services were scanned
-	steps   map[string]bool      // services in an analysis step
-	busy    map[measurement]bool // measurements in progress
-	scaled  map[string]*scaling  // autoscaled services
-	results periodic.Calls       // callbacks of finished measurements
+	seen    uint64                   // index up to which services were scanned
+	steps   map[string]bool          // services in an analysis step
+	busy    map[measurement]bool     // measurements in progress
+	scaled  map[string]*scalingState // autoscaled services
+	results periodic.Calls           // callbacks of finished measurements
 }
 
 // RunLeader is the controller that takes rollout and autoscaling measurements when they are due.
@@ -30,7 +30,7 @@ func (mt *Meter) RunLeader(ctx context.Context, leader control.Leader) error {
 		Leader:  leader,
 		steps:   map[string]bool{},
 		busy:    map[measurement]bool{},
-		scaled:  map[string]*scaling{},
+		scaled:  map[string]*scalingState{},
 		results: make(periodic.Calls),
 	}
 	g, ctx := errgroup.WithContext(ctx)
@@ -72,7 +72,7 @@ func (c *controller) scanServices(view *state.View) {
 			c.steps[key] = true
 		}
 		if spec.Value.Service.Autoscale != nil && c.scaled[key] == nil {
-			c.scaled[key] = &scaling{}
+			c.scaled[key] = &scalingState{}
 		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/reconcile/autoscale"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -41,10 +42,10 @@ func TestHistory(t *testing.T) {
 }
 
 // resting is a runtime whose containers have used a little, and use nothing now.
-type resting struct{ worker.Inspector }
+type resting struct{ runtime.Inspector }
 
-func (resting) Stats(context.Context, string) (worker.Stats, error) {
-	return worker.Stats{CPUTotal: time.Second}, nil
+func (resting) Stats(context.Context, string) (runtime.Stats, error) {
+	return runtime.Stats{CPUTotal: time.Second}, nil
 }
 
 // An init container has ended while its task runs: that it uses nothing then says nothing of what it takes, and a limit made of it would kill it at the next start.

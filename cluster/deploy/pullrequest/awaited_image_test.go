@@ -9,7 +9,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/deploy/forge"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -36,7 +36,7 @@ func TestPlanWaitsForTheImageOfItsCommit(t *testing.T) {
 		rt.r.client = comment
 		rt.r.pulls = map[int]*pull{1: p}
 		missing := state.Reason{ID: api.ReasonImageMissing, Cause: state.Cause{Code: "image-awaited"}}
-		rt.standing = []reconcile.Step{{Action: reconcile.ActReplace, Stack: "a", Warnings: []state.Reason{missing}}}
+		rt.standing = []plan.Step{{Action: plan.ActReplace, Stack: "a", Warnings: []state.Reason{missing}}}
 		rt.expectDryRuns("[a base]")
 		const wait = "Waiting for CI's image"
 		if all := comment.body + p.Summary; strings.Count(all, wait) != 2 || strings.Contains(all, "Cannot start") {

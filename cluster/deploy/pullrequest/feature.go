@@ -20,6 +20,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api/report"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
+	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
 	"github.com/gitopsd/gitopsd/cluster/deploy/forge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -207,7 +208,7 @@ func (m *manager) update(ctx context.Context, v *state.View) error {
 			delete(m.running, name)
 		}
 	}
-	var added []forge.Source
+	var added []admission.Source
 	for name, e := range v.Sources.All() {
 		if e.Value.Auth == "" || m.running[name] != nil {
 			continue
@@ -240,7 +241,7 @@ func (m *manager) update(ctx context.Context, v *state.View) error {
 	return nil
 }
 
-func (m *manager) start(ctx context.Context, src forge.Source) error {
+func (m *manager) start(ctx context.Context, src admission.Source) error {
 	client, err := forge.New(src)
 	if err != nil {
 		return err

@@ -15,9 +15,12 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/deploy/forge"
 	"github.com/gitopsd/gitopsd/cluster/status/explain"
 	"github.com/gitopsd/gitopsd/cluster/status/verdict"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/accept"
+	"github.com/gitopsd/gitopsd/reconcile/answers"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -53,7 +56,7 @@ func finalResult(stack, label, why string) result {
 
 // publicReason describes a reason without its free text, which may quote the output of a container.
 func publicReason(why state.Reason) string {
-	if why.Is(state.ClassPublic) {
+	if why.Is(catalog.ClassPublic) {
 		return api.ShortCommits(why.Message)
 	}
 	entry, ok := explain.Of(why.ID)
@@ -83,13 +86,13 @@ func resultOf(p api.Progress) result {
 		out.check, out.label = forge.Failure, "Rolled back"
 	case api.EndSuspended, api.EndPinned:
 	default:
-		switch traits := state.TraitsOf(p.Reason.ID); {
-		case traits.EndedBy == state.ByApproval:
+		switch traits := catalog.Lookup(p.Reason.ID); {
+		case traits.EndedBy == catalog.ByApproval:
 			out.label = "Awaiting approval"
 			if !strings.Contains(out.why, p.Reason.Next) { // it has only names and the commit
 				out.why += "; " + p.Reason.Next
 			}
-		case p.End == api.EndBlocked && traits.Fault == state.NoFault:
+		case p.End == api.EndBlocked && traits.Fault == catalog.NoFault:
 			out.label = "Waiting"
 		default:
 			out.check = forge.Failure
@@ -122,7 +125,7 @@ func currentResult(v *state.View, verdict api.Verdict) result {
 
 // describeSites lists the last answers of a stack's sites.
 func describeSites(v *state.View, stack string) string {
-	status, _ := reconcile.StatusOf(v, stack)
+	status, _ := status.OfStack(v, stack)
 	var answers []string
 	for i, site := range status.Sites {
 		isAlsoProxied := i+1 < len(status.Sites) && status.Sites[i+1].URL == site.URL
@@ -258,7 +261,7 @@ func heldResult(src state.Source) result {
 }
 
 func ownedResult(stack string) result {
-	return resultOf(api.Progress{Stack: stack, End: api.EndBlocked, Reason: state.Reason{ID: reconcile.ReasonOwned}})
+	return resultOf(api.Progress{Stack: stack, End: api.EndBlocked, Reason: state.Reason{ID: accept.ReasonOwned}})
 }
 
 // stackResult returns the outcome of the first rollout that included the merge and was not superseded. Without one,
@@ -288,7 +291,7 @@ func (r *reviewer) stackResult(ctx context.Context, v *state.View, p *pull, stac
 			return out, err
 		}
 		out.why = withLeftOut(keptServices(v, o.Release, stack), verdict, i == 0)
-		isWatched := i == 0 && r.leader.Now().Log.Before(o.Ended.Add(reconcile.AnswerWatch))
+		isWatched := i == 0 && r.leader.Now().Log.Before(o.Ended.Add(answers.AnswerWatch))
 		if isWatched { // its first requests may still fail
 			out = unlessDown(verdict, out)
 			out.isFinal = false

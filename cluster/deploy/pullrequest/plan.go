@@ -14,8 +14,8 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api/report"
 	"github.com/gitopsd/gitopsd/cluster/deploy/forge"
 	"github.com/gitopsd/gitopsd/policy"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -139,7 +139,7 @@ func (r *reviewer) merge(ctx context.Context, v *state.View, base, head string) 
 
 // dependsOn reports whether the plan may change when a rollout of a stack succeeds. A step that waits may wait for any.
 func (p *pull) dependsOn(stack string) bool {
-	isWaiting := slices.ContainsFunc(p.dryRun.Steps, func(s reconcile.Step) bool { return !s.Changes() })
+	isWaiting := slices.ContainsFunc(p.dryRun.Steps, func(s plan.Step) bool { return !s.Changes() })
 	return isWaiting || slices.Contains(p.Stacks, stack)
 }
 
@@ -156,7 +156,7 @@ func affectedStacks(base, merge api.Preview, changed []string) []string {
 	before, after := stepsByStack(base), stepsByStack(merge)
 	stacks := slices.Clone(changed)
 	for stack, steps := range after {
-		isReleased := releases && slices.ContainsFunc(steps, reconcile.Step.Changes)
+		isReleased := releases && slices.ContainsFunc(steps, plan.Step.Changes)
 		if isReleased || manifest.Hash(steps) != manifest.Hash(before[stack]) {
 			stacks = append(stacks, stack)
 		}
@@ -165,19 +165,19 @@ func affectedStacks(base, merge api.Preview, changed []string) []string {
 }
 
 // isHeld reports whether a revision as a whole waits or fails.
-func isHeld(plan api.Preview) bool {
+func isHeld(preview api.Preview) bool {
 	isFatal := func(p manifest.Problem) bool { return p.Stack == "" && p.Severity == manifest.Error }
-	return slices.ContainsFunc(plan.Problems, isFatal) ||
-		slices.ContainsFunc(plan.Steps, func(s reconcile.Step) bool { return s.Stack == "" && !s.Changes() })
+	return slices.ContainsFunc(preview.Problems, isFatal) ||
+		slices.ContainsFunc(preview.Steps, func(s plan.Step) bool { return s.Stack == "" && !s.Changes() })
 }
 
 // isAboutSettings reports whether a step changes the settings of a source, or the policy.
-func isAboutSettings(s reconcile.Step) bool { return s.Stack == "" && s.Action == reconcile.ActUpdate }
+func isAboutSettings(s plan.Step) bool { return s.Stack == "" && s.Action == plan.ActUpdate }
 
 // stepsByStack groups the steps without what differs between two dry runs of the same change.
-func stepsByStack(plan api.Preview) map[string][]reconcile.Step {
-	out := map[string][]reconcile.Step{}
-	for _, s := range plan.Steps {
+func stepsByStack(preview api.Preview) map[string][]plan.Step {
+	out := map[string][]plan.Step{}
+	for _, s := range preview.Steps {
 		s.Places, s.Fields, s.Warnings = nil, nil, nil
 		s.Images = nil
 		s.LastDown = 0
@@ -198,55 +198,55 @@ var revisionFlag = regexp.MustCompile(" --revision [0-9a-f]+`")
 // publicPlan limits a plan to the stacks that a pull request affects, so that a stack that is broken in the base does
 // not fail every check. It also omits what is the same in the base: data that is left behind, unset variables, unused
 // files, the default restrictions of services that exist, and for an image update all findings and notices.
-func publicPlan(base, plan api.Preview, stacks []string) api.Preview {
+func publicPlan(base, preview api.Preview, stacks []string) api.Preview {
 	isOther := func(stack string) bool { return stack != "" && !slices.Contains(stacks, stack) }
 	isOtherProblem := func(p manifest.Problem) bool { return isOther(p.Stack) }
-	plan.Steps = slices.DeleteFunc(slices.Clone(plan.Steps), func(s reconcile.Step) bool {
-		isSame := func(b reconcile.Step) bool { return isAboutSettings(b) && slices.Equal(b.Fields, s.Fields) }
+	preview.Steps = slices.DeleteFunc(slices.Clone(preview.Steps), func(s plan.Step) bool {
+		isSame := func(b plan.Step) bool { return isAboutSettings(b) && slices.Equal(b.Fields, s.Fields) }
 		return isOther(s.Stack) || isAboutSettings(s) && slices.ContainsFunc(base.Steps, isSame)
 	})
-	plan.Problems = slices.DeleteFunc(slices.Clone(plan.Problems), func(p manifest.Problem) bool {
+	preview.Problems = slices.DeleteFunc(slices.Clone(preview.Problems), func(p manifest.Problem) bool {
 		isSame := func(b manifest.Problem) bool { b.Line = p.Line; return b == p }
 		isSaidOnce := p.Rule == api.RuleVariableUnset || p.Rule == api.RuleUnused
 		isStanding := isSaidOnce && p.Severity != manifest.Error && slices.ContainsFunc(base.Problems, isSame)
 		return isOther(p.Stack) || isStanding
 	})
-	plan.Known = slices.DeleteFunc(slices.Clone(plan.Known), func(p manifest.Problem) bool {
+	preview.Known = slices.DeleteFunc(slices.Clone(preview.Known), func(p manifest.Problem) bool {
 		return p.Rule == api.RuleUnused
 	})
-	plan.Findings = slices.DeleteFunc(slices.Clone(plan.Findings), isOtherProblem)
-	plan.Data = slices.DeleteFunc(slices.Clone(plan.Data), func(d api.DataNote) bool {
+	preview.Findings = slices.DeleteFunc(slices.Clone(preview.Findings), isOtherProblem)
+	preview.Data = slices.DeleteFunc(slices.Clone(preview.Data), func(d api.DataNote) bool {
 		return isOther(d.Stack) || !d.StartsEmpty() && slices.Contains(base.Data, d)
 	})
-	plan.Hardening = slices.DeleteFunc(slices.Clone(plan.Hardening), func(h api.Hardening) bool {
-		return isOther(h.Stack) || !slices.ContainsFunc(plan.Steps, func(s reconcile.Step) bool {
-			return s.Action == reconcile.ActCreate && s.Stack == h.Stack && s.Service == h.Service
+	preview.Hardening = slices.DeleteFunc(slices.Clone(preview.Hardening), func(h api.Hardening) bool {
+		return isOther(h.Stack) || !slices.ContainsFunc(preview.Steps, func(s plan.Step) bool {
+			return s.Action == plan.ActCreate && s.Stack == h.Stack && s.Service == h.Service
 		})
 	})
-	plan.Compose = slices.DeleteFunc(slices.Clone(plan.Compose), isOther)
-	plan.Charts = slices.DeleteFunc(slices.Clone(plan.Charts), func(c api.ChartChange) bool { return isOther(c.Stack) })
-	plan.Checkpoints = slices.DeleteFunc(slices.Clone(plan.Checkpoints), func(note string) bool {
+	preview.Compose = slices.DeleteFunc(slices.Clone(preview.Compose), isOther)
+	preview.Charts = slices.DeleteFunc(slices.Clone(preview.Charts), func(c api.ChartChange) bool { return isOther(c.Stack) })
+	preview.Checkpoints = slices.DeleteFunc(slices.Clone(preview.Checkpoints), func(note string) bool {
 		return slices.Contains(base.Checkpoints, note)
 	})
-	plan.MaskSecrets()
-	plan.Summary = api.Summarize(plan.Steps)
-	if report.IsImageUpdate(plan) {
+	preview.MaskSecrets()
+	preview.Summary = api.Summarize(preview.Steps)
+	if report.IsImageUpdate(preview) {
 		isRepeated := func(p manifest.Problem) bool {
 			isNotice := p.Severity == manifest.Notice && p.Rule != manifest.RuleStoreUnread // that is an unknown
 			return isNotice && slices.Contains(base.Problems, p) || slices.Contains(base.Findings, p)
 		}
-		plan.Problems = slices.DeleteFunc(plan.Problems, isRepeated)
-		plan.Findings = slices.DeleteFunc(plan.Findings, isRepeated)
+		preview.Problems = slices.DeleteFunc(preview.Problems, isRepeated)
+		preview.Findings = slices.DeleteFunc(preview.Findings, isRepeated)
 	}
-	for i, step := range plan.Steps {
+	for i, step := range preview.Steps {
 		// These may repeat why an earlier revision failed.
-		isStanding := step.Action == reconcile.ActWait || step.Reason.Is(catalog.ClassStanding)
-		if isStanding && step.Stack != "" && !step.Reason.Is(state.ClassHold) {
-			plan.Steps[i].Reason = step.Reason.Restate("%s", publicReason(step.Reason))
+		isStanding := step.Action == plan.ActWait || step.Reason.Is(catalog.ClassStanding)
+		if isStanding && step.Stack != "" && !step.Reason.Is(catalog.ClassHold) {
+			preview.Steps[i].Reason = step.Reason.Restate("%s", publicReason(step.Reason))
 		}
-		why := &plan.Steps[i].Reason // the merge will have another commit
+		why := &preview.Steps[i].Reason // the merge will have another commit
 		why.Message = revisionFlag.ReplaceAllString(why.Message, "`")
 		why.Next = revisionFlag.ReplaceAllString(why.Next, "`")
 	}
-	return plan
+	return preview
 }

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -18,15 +18,15 @@ func TestImageUpdateRepeatsNoFindingOrNotice(t *testing.T) {
 		Problems: append(slices.Clone(kept), problem(manifest.Notice, "old")),
 		Findings: []manifest.Problem{problem(manifest.Warn, "old")},
 	}
-	plan := base
-	plan.Findings = append(slices.Clone(base.Findings), problem(manifest.Warn, "new"))
-	plan.Steps = []reconcile.Step{{Action: reconcile.ActReplace, Stack: "shop", Images: make([]reconcile.ImageChange, 1)}}
-	got := publicPlan(base, plan, []string{"shop"})
-	if !slices.Equal(got.Problems, kept) || !slices.Equal(got.Findings, plan.Findings[1:]) {
+	preview := base
+	preview.Findings = append(slices.Clone(base.Findings), problem(manifest.Warn, "new"))
+	preview.Steps = []plan.Step{{Action: plan.ActReplace, Stack: "shop", Images: make([]plan.ImageChange, 1)}}
+	got := publicPlan(base, preview, []string{"shop"})
+	if !slices.Equal(got.Problems, kept) || !slices.Equal(got.Findings, preview.Findings[1:]) {
 		t.Errorf("got the problems %v and the findings %v", got.Problems, got.Findings)
 	}
-	plan.Steps[0].Fields = []manifest.Change{{Path: "replicas"}}
-	if got := publicPlan(base, plan, []string{"shop"}); len(got.Problems) != 3 || len(got.Findings) != 2 {
+	preview.Steps[0].Fields = []manifest.Change{{Path: "replicas"}}
+	if got := publicPlan(base, preview, []string{"shop"}); len(got.Problems) != 3 || len(got.Findings) != 2 {
 		t.Errorf("another change has the problems %v and the findings %v", got.Problems, got.Findings)
 	}
 }

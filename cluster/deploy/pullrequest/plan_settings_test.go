@@ -8,7 +8,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/cluster/control/vault"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -28,14 +28,14 @@ func (c *settingsCluster) Merge(_ context.Context, _, _, head string, _ *manifes
 
 func (c *settingsCluster) PlanBundle(_ context.Context, b *manifest.Bundle) (p api.Preview, _ error) {
 	if b.Settings.PruneBudget > 0 {
-		p.Steps = []reconcile.Step{{Action: reconcile.ActUpdate, Fields: []manifest.Change{{Path: "prune.budget", New: "100"}}}}
+		p.Steps = []plan.Step{{Action: plan.ActUpdate, Fields: []manifest.Change{{Path: "prune.budget", New: "100"}}}}
 	}
 	return p, nil
 }
 
 func TestCommentShowsTheSettingsThatAMergeChanges(t *testing.T) {
 	c := &settingsCluster{movingBase: &movingBase{log: state.New()}}
-	host := feature.Host{Planner: c, Secrets: secrets.New(c, secrets.Config{})}
+	host := feature.Host{Planner: c, Secrets: vault.New(c, vault.Config{})}
 	r := &reviewer{manager: &manager{host: host, leader: c, repos: c}, source: "apps"}
 	comment := func(p *pull, base string, raises map[string]bool) string {
 		t.Helper()

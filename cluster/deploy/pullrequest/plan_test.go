@@ -44,7 +44,7 @@ func TestMergeDuringPlanningKeepsTheReviewedPlan(t *testing.T) {
 	if err := m.see("base"); err != nil {
 		t.Fatal(err)
 	}
-	host := feature.Host{Planner: m, Secrets: secrets.New(m, secrets.Config{})}
+	host := feature.Host{Planner: m, Secrets: vault.New(m, vault.Config{})}
 	r := &reviewer{manager: &manager{host: host, leader: m, repos: m}, source: "apps"}
 	p := &pull{plan: "reviewed", planned: "head", plannedBase: "base"}
 	p.Head, p.Trusted, p.Stacks = "head", true, []string{"shop"}

@@ -13,8 +13,8 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/api/report"
 	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -163,7 +163,7 @@ func escapeLink(address string) string {
 }
 
 func writePorts(out *strings.Builder, v *state.View, stack string) {
-	status, _ := reconcile.StatusOf(v, stack)
+	status, _ := status.OfStack(v, stack)
 	for _, svc := range status.Services {
 		for _, port := range svc.Ports {
 			if port.Published != 0 {

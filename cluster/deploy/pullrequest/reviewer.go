@@ -82,7 +82,7 @@ type pull struct {
 
 func (p *pull) name() string { return api.PreviewSource(p.Source, p.Number) }
 
-func (m *manager) newReviewer(src forge.Source, client forge.Client) *reviewer {
+func (m *manager) newReviewer(src admission.Source, client forge.Client) *reviewer {
 	r := &reviewer{
 		manager: m, source: src.Name, client: client, pulls: map[int]*pull{},
 		interval: cmp.Or(src.Interval.Std(), defaultInterval), previews: forge.Settings(src).Previews,
@@ -119,7 +119,7 @@ func (r *reviewer) inputsOf(v *state.View, dependsOn func(stack string) bool) st
 	src, _ := v.Sources.Get(r.source)
 	var key strings.Builder
 	fmt.Fprint(&key, src.Value.Seen.Commit, src.Value.Accepted.Commit, admission.PolicyVersion(v),
-		secrets.ValuesVersion(v, r.source))
+		vault.ValuesVersion(v, r.source))
 	for name, e := range v.Stacks.All() {
 		if s := &e.Value; s.Source == r.source {
 			isInAnyPlan := s.Removing || admission.IsShownInPlans(s.Outcome.Kind)

@@ -12,7 +12,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/cluster/control/vault"
 	"github.com/gitopsd/gitopsd/cluster/deploy/forge"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -22,8 +22,8 @@ type slowCluster struct {
 	*movingBase
 	wakeups  chan struct{}
 	rendered string
-	planned  []string         // the commits of the dry runs
-	standing []reconcile.Step // are in every plan
+	planned  []string    // the commits of the dry runs
+	standing []plan.Step // are in every plan
 }
 
 func (c *slowCluster) Wakeups(string) <-chan struct{} { return c.wakeups }
@@ -63,7 +63,7 @@ func newRoundTest(t *testing.T) roundTest {
 	if err := c.see("base"); err != nil {
 		t.Fatal(err)
 	}
-	host := feature.Host{Planner: c, Secrets: secrets.New(c, secrets.Config{})}
+	host := feature.Host{Planner: c, Secrets: vault.New(c, vault.Config{})}
 	m := &manager{host: host, leader: c, repos: c, plans: &sharedPlans{}}
 	rt := roundTest{c, t, &reviewer{manager: m, source: "apps", client: silentForge{}, interval: defaultInterval}}
 	rt.r.pulls = map[int]*pull{}
@@ -123,7 +123,7 @@ func TestOutdatedPlanOfTheBaseBlamesNoPullRequest(t *testing.T) {
 		rt.wakeups <- struct{}{}
 		rt.expectDryRuns("[a base]")
 		<-rt.wakeups
-		rt.standing = []reconcile.Step{{Action: reconcile.ActBlock, Stack: "other"}}
+		rt.standing = []plan.Step{{Action: plan.ActBlock, Stack: "other"}}
 		rt.expectDryRuns("[b base c]")
 		if got := rt.r.pulls[2].Stacks; !slices.Equal(got, []string{"b"}) {
 			t.Errorf("it affects %q", got)

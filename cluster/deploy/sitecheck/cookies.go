@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/discovery"
 )
 
 // This file keeps the cookies of polls in memory. Many applications store a session for each request without one.
@@ -45,10 +45,10 @@ func (j *cookieJar) SetCookies(u *url.URL, cookies []*http.Cookie) {
 // cookieJars has the jars that are not in use. The zero value is empty.
 type cookieJars struct {
 	mu   sync.Mutex
-	jars map[reconcile.SiteRequest]*cookieJar
+	jars map[discovery.Request]*cookieJar
 }
 
-func (c *cookieJars) take(request reconcile.SiteRequest) *cookieJar {
+func (c *cookieJars) take(request discovery.Request) *cookieJar {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	jar := c.jars[request]
@@ -59,16 +59,16 @@ func (c *cookieJars) take(request reconcile.SiteRequest) *cookieJar {
 	return jar
 }
 
-func (c *cookieJars) keep(request reconcile.SiteRequest, jar *cookieJar) {
+func (c *cookieJars) keep(request discovery.Request, jar *cookieJar) {
 	if len(jar.seen) == 0 {
 		return
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.jars == nil {
-		c.jars = map[reconcile.SiteRequest]*cookieJar{}
+		c.jars = map[discovery.Request]*cookieJar{}
 	}
 	jar.used = time.Now()
 	c.jars[request] = jar
-	maps.DeleteFunc(c.jars, func(_ reconcile.SiteRequest, j *cookieJar) bool { return jar.used.Sub(j.used) > jarLifetime })
+	maps.DeleteFunc(c.jars, func(_ discovery.Request, j *cookieJar) bool { return jar.used.Sub(j.used) > jarLifetime })
 }

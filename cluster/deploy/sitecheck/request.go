@@ -21,7 +21,8 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/internal/outbound"
 	"github.com/gitopsd/gitopsd/cluster/network"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/discovery"
+	"github.com/gitopsd/gitopsd/reconcile/sites"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -41,31 +42,31 @@ var errLoop = errors.New("too many redirects")
 
 // fetcher is the transport of one request.
 type fetcher struct {
-	reconcile.SiteRequest
+	discovery.Request
 	addr netip.Addr
 	// wantsCertificate is set once a server has asked for one.
 	wantsCertificate *atomic.Bool
-	certificate      *atomic.Pointer[reconcile.PeerCertificate] // of the server
-	jar              http.CookieJar                             // some sites redirect until they get their cookie back
+	certificate      *atomic.Pointer[sites.Certificate] // of the server
+	jar              http.CookieJar                     // some sites redirect until they get their cookie back
 }
 
 // sendProbe sends a request or a handshake to an address. own has the machine's addresses.
 func sendProbe(ctx context.Context, addr netip.Addr, probe api.SiteProbe, own []string, jars *cookieJars) api.SiteProbeResult {
 	f := fetcher{
-		SiteRequest:      probe.Request,
+		Request:          probe.Request,
 		addr:             addr,
 		wantsCertificate: new(atomic.Bool),
-		certificate:      new(atomic.Pointer[reconcile.PeerCertificate]),
+		certificate:      new(atomic.Pointer[sites.Certificate]),
 	}
 	answer := state.AnswerIdle
 	switch probe.Mode {
-	case reconcile.SiteHandshake:
+	case sites.ModeHandshake:
 		f.shakeHands(ctx)
-	case reconcile.SiteConnect:
+	case sites.ModeConnect:
 		if f.isHung(ctx) {
 			answer = state.AnswerTimeout
 		}
-	case reconcile.SitePoll:
+	case sites.ModePoll:
 		jar := jars.take(probe.Request)
 		f.jar = jar
 		if answer = f.fetchAsClient(ctx, own); answer[0] == '2' || answer[0] == '3' { // otherwise a cookie may be the cause
@@ -140,7 +141,7 @@ func (f fetcher) tlsConfig(host string) *tls.Config {
 		if isSeenByClients := f.Scheme == ""; isSeenByClients && len(conn.PeerCertificates) > 0 {
 			leaf := conn.PeerCertificates[0]
 			matches := leaf.VerifyHostname(host) == nil
-			f.certificate.Store(&reconcile.PeerCertificate{MatchesHost: matches, NotBefore: leaf.NotBefore, NotAfter: leaf.NotAfter})
+			f.certificate.Store(&sites.Certificate{MatchesHost: matches, NotBefore: leaf.NotBefore, NotAfter: leaf.NotAfter})
 		}
 		return nil
 	}

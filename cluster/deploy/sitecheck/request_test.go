@@ -12,7 +12,8 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/discovery"
+	"github.com/gitopsd/gitopsd/reconcile/sites"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -44,7 +45,7 @@ func TestFetch(t *testing.T) {
 	strict := httptest.NewUnstartedServer(mux)
 	strict.TLS = &tls.Config{ClientAuth: tls.RequireAnyClientCert}
 	strict.StartTLS()
-	for request, want := range map[reconcile.SiteRequest]state.SiteAnswer{
+	for request, want := range map[discovery.Request]state.SiteAnswer{
 		{Path: "/", Text: "a.test gitopsd-check"}: "200",
 		{Path: "/", Text: "welcome"}:              state.AnswerWrongText,
 		{Path: "/", TLSPort: plain}:               "200",
@@ -86,7 +87,7 @@ func TestFetchAsClient(t *testing.T) {
 		{"", []string{"192.0.2.1"}, "400"},
 		{"a.test", []string{"192.0.2.2"}, "400"},
 	} {
-		request := reconcile.SiteRequest{Host: c.host, Path: "/", Port: at.Port()}
+		request := discovery.Request{Host: c.host, Path: "/", Port: at.Port()}
 		if got := sendProbe(t.Context(), at.Addr(), api.SiteProbe{Request: request}, c.own, nil).Answer; got != c.want {
 			t.Errorf("host %q on %v: got %s, want %s", c.host, c.own, got, c.want)
 		}
@@ -109,10 +110,10 @@ func TestModes(t *testing.T) {
 	defer server.Close()
 	at := netip.MustParseAddrPort(server.Listener.Addr().String())
 	own := server.Certificate().DNSNames[0]
-	for mode, want := range map[reconcile.SiteMode]int32{"": 3, reconcile.SitePoll: 2, reconcile.SiteHandshake: 0} {
+	for mode, want := range map[sites.Mode]int32{"": 3, sites.ModePoll: 2, sites.ModeHandshake: 0} {
 		var jars cookieJars
 		for _, host := range []string{own, "other.test", own} {
-			probe := api.SiteProbe{Request: reconcile.SiteRequest{Host: host, Path: "/", TLSPort: at.Port()}, Mode: mode}
+			probe := api.SiteProbe{Request: discovery.Request{Host: host, Path: "/", TLSPort: at.Port()}, Mode: mode}
 			got := sendProbe(t.Context(), at.Addr(), probe, nil, &jars).Certificate
 			if got == nil || got.MatchesHost != (host == own) || !got.NotAfter.Equal(server.Certificate().NotAfter) {
 				t.Errorf("%+v: got the certificate %+v", probe, got)
@@ -129,10 +130,10 @@ func TestEmptyConnectionFindsAHungServer(t *testing.T) {
 		server := httptest.NewUnstartedServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { t.Error("got a request") }))
 		t.Cleanup(server.Close)
 		at := netip.MustParseAddrPort(server.Listener.Addr().String())
-		probe := api.SiteProbe{Request: reconcile.SiteRequest{Port: at.Port()}, Mode: reconcile.SiteConnect}
+		probe := api.SiteProbe{Request: discovery.Request{Port: at.Port()}, Mode: sites.ModeConnect}
 		start := server.Start
 		if isTLS {
-			probe.Request = reconcile.SiteRequest{TLSPort: at.Port()}
+			probe.Request = discovery.Request{TLSPort: at.Port()}
 			start = server.StartTLS
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)

@@ -1,4 +1,4 @@
-// Package sitecheck requests the sites of a cluster. [reconcile.SiteChecker] runs on the leader and says which requests
+// Package sitecheck requests the sites of a cluster. [sites.Checker] runs on the leader and says which requests
 // are due. The node of each task sends them.
 package sitecheck
 
@@ -19,6 +19,8 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/discovery"
+	"github.com/gitopsd/gitopsd/reconcile/sites"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -38,8 +40,8 @@ const (
 type service struct {
 	feature.Host
 	cookies cookieJars
-	calls   periodic.Calls        // for the leader's loop
-	checker reconcile.SiteChecker // of the current term; only that loop uses it
+	calls   periodic.Calls // for the leader's loop
+	checker sites.Checker  // of the current term; only that loop uses it
 }
 
 // New returns the feature.
@@ -49,7 +51,7 @@ func New(host feature.Host) feature.Feature {
 		Controllers: []control.Controller{control.OnLeader("site-checks", s.run)},
 		Operations:  []feature.Operation{feature.On(api.CheckSites, s.check)},
 		Routes: []api.Route{
-			api.RequestSite.Handle(func(ctx context.Context, _ api.Reader, r reconcile.SiteRequest) (state.SiteAnswer, error) {
+			api.RequestSite.Handle(func(ctx context.Context, _ api.Reader, r discovery.Request) (state.SiteAnswer, error) {
 				return s.send(ctx, api.SiteProbe{Request: r}).Answer, nil
 			}),
 			api.ProbeSite.Handle(func(ctx context.Context, _ api.Reader, p api.SiteProbe) (api.SiteProbeResult, error) {
@@ -65,7 +67,7 @@ func (s *service) run(ctx context.Context, leader control.Leader) error {
 	defer requests.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	s.checker = reconcile.SiteChecker{}
+	s.checker = sites.Checker{}
 	var restedAt time.Time
 	slotsByNode := map[string]chan struct{}{}
 	turns := pacer{}

@@ -11,7 +11,6 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
 	"github.com/gitopsd/gitopsd/cluster/deploy/forge"
-	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -159,5 +158,5 @@ func formatValue(value reflect.Value) string {
 	if value.IsZero() {
 		return "(unset)"
 	}
-	return state.ShellWord(manifest.MaskText(fmt.Sprint(value.Interface())))
+	return manifest.ShellWord(manifest.MaskText(fmt.Sprint(value.Interface())))
 }

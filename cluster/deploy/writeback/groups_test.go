@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/deploy/forge"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/sync/cron"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -20,8 +20,8 @@ type groupWorld struct {
 	commits []string
 }
 
-func (w *groupWorld) Now() reconcile.Now {
-	return reconcile.Now{Log: w.now, Wall: w.now, Calendar: new(cron.Calendar)}
+func (w *groupWorld) Now() plan.Now {
+	return plan.Now{Log: w.now, Wall: w.now, Calendar: new(cron.Calendar)}
 }
 
 func (w *groupWorld) Forge(string) (forge.Client, error) { return nil, errors.New("no forge") }

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
-	"github.com/gitopsd/gitopsd/cluster/worker"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/cluster/runtime"
+	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/team"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -27,7 +27,7 @@ type candidate struct {
 }
 
 func (c *controller) updateImage(ctx context.Context, j *job, src state.Source, rule manifest.ImageUpdate) {
-	ctx = worker.PullAs(ctx, team.Scope{Source: src.Name})
+	ctx = runtime.PullAs(ctx, team.Scope{Source: src.Name})
 	j.noteRollbacks(c.View(), src.Name, rule)
 	now := c.Now().Log
 	canRetryRace := j.lostRaceAt != "" && j.lostRaceAt != src.Accepted.Commit
@@ -76,14 +76,14 @@ func (c *controller) updateImage(ctx context.Context, j *job, src state.Source, 
 
 // checkSignature returns a refusal if nobody would review an update, and nodes may refuse its image. The check of a pull
 // request covers the others.
-func (c *controller) checkSignature(ctx context.Context, rule manifest.ImageUpdate, image, digest string) *worker.Refusal {
+func (c *controller) checkSignature(ctx context.Context, rule manifest.ImageUpdate, image, digest string) *taskrun.Refusal {
 	_, from, _ := splitImage(rule.Image)
 	_, to, _ := splitImage(image)
 	if !isUnattended(rule, from, to) || c.worker == nil {
 		return nil
 	}
 	rules, _ := admission.NodeRules.Get(c.View(), "")
-	gated := worker.GatedImage{Stack: rule.Stack, Ref: image, Digest: digest}
+	gated := taskrun.GatedImage{Stack: rule.Stack, Ref: image, Digest: digest}
 	return c.worker.CheckSignature(ctx, rules.Value, gated)
 }
 
@@ -107,7 +107,7 @@ func (c *controller) selectImage(ctx context.Context, j *job, rule manifest.Imag
 		}
 		image := repository + ":" + tag
 		digest, err := c.registry.Resolve(ctx, image, "")
-		if errors.Is(err, worker.ErrImageMissing) && len(tags) > 1 {
+		if errors.Is(err, runtime.ErrImageMissing) && len(tags) > 1 {
 			continue
 		} else if err != nil {
 			return "", err
@@ -184,7 +184,7 @@ func (j *job) noteRollbacks(v *state.View, source string, rule manifest.ImageUpd
 }
 
 func imageIn(v *state.View, release, container string) string {
-	stack, _ := reconcile.Rendered(v, release)
+	stack, _ := v.Rendered(release)
 	for _, svc := range stack.Services {
 		for _, c := range svc.Containers {
 			if c.Name == container {

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/images"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -78,8 +78,8 @@ func runsImages(v *state.View, source, name string, images map[string]string) bo
 
 // releaseImages returns the images of a release by service, each with its digest if that is known.
 func releaseImages(v *state.View, name, release string) map[string]string {
-	stack, _ := reconcile.Rendered(v, release)
-	images := map[string]string{}
+	stack, _ := v.Rendered(release)
+	promoted := map[string]string{}
 	for _, svc := range stack.Services {
 		for _, c := range svc.Containers {
 			if c.PullPolicy == manifest.PullNever { // no registry has it
@@ -87,11 +87,11 @@ func releaseImages(v *state.View, name, release string) map[string]string {
 			}
 			c.PullPolicy = "" // asks for the digest that runs now
 			image, written, _ := strings.Cut(c.Image, "@")
-			if digest := cmp.Or(written, reconcile.PinnedDigest(v, name, svc.Name, &c)); digest != "" {
+			if digest := cmp.Or(written, images.PinnedDigest(v, name, svc.Name, &c)); digest != "" {
 				image += "@" + digest
 			}
-			images[c.Name] = image
+			promoted[c.Name] = image
 		}
 	}
-	return images
+	return promoted
 }

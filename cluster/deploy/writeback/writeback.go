@@ -20,6 +20,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/deploy/forge"
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -156,7 +157,7 @@ type job struct {
 	rule         manifest.ImageUpdate // as last checked
 	stackVersion uint64               // as last searched for rollbacks
 	lostRaceAt   string               // the parent of a push that another commit overtook
-	refusal      *worker.Refusal      // of a newer image that the last check passed over
+	refusal      *taskrun.Refusal     // of a newer image that the last check passed over
 	head         string               // of the pull request that was opened last
 	mergedOnto   string               // the parent of the pull request that it merged last
 	behind       string               // the head that the forge refused, because it is not up to date

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/control"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -103,8 +103,8 @@ func (w *world) Propose(_ context.Context, cmd state.Command) (state.Result, err
 	return w.state.Apply(w.View().Index+1, 1, data)
 }
 
-func (w *world) View() *state.View  { return w.state.View() }
-func (w *world) Now() reconcile.Now { return reconcile.Now{Log: w.now} }
+func (w *world) View() *state.View { return w.state.View() }
+func (w *world) Now() plan.Now     { return plan.Now{Log: w.now} }
 
 func (w *world) Rules(string) (string, manifest.Automation) {
 	return "c", manifest.Automation{ImageUpdates: []manifest.ImageUpdate{w.rule}}

@@ -6,21 +6,18 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // Format is the first log format in which host paths are backed up, and their loss is recorded.
 const Format = 10
 
-// IsSystem reports whether a clean path belongs to the operating system, or may be deleted by it.
-func IsSystem(name string) bool { return reconcile.IsSystemPath(name) }
-
 // IsCache reports whether a clean path is below /var/cache, where some programs keep their data.
 func IsCache(name string) bool { return strings.HasPrefix(name, "/var/cache/") }
 
 // IsUnsaved reports whether checkpoints and default backups leave out a clean path.
-func IsUnsaved(name string) bool { return IsSystem(name) && !IsCache(name) }
+func IsUnsaved(name string) bool { return data.IsSystem(name) && !IsCache(name) }
 
 // Inside returns the path of name relative to dir, if it is below dir. Both are clean.
 func Inside(name, dir string) (rel string, ok bool) {

@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 const (
@@ -40,7 +40,7 @@ func Resolve(kind, name string) (string, error) {
 		switch {
 		case isShared || owner != 0 && owner != os.Geteuid():
 			return "", fmt.Errorf("other users can change the %s command; run `chown root %s` and `chmod go-w %[2]s`",
-				kind, state.ShellWord(path))
+				kind, manifest.ShellWord(path))
 		case path == program && (!info.Mode().IsRegular() || info.Mode()&0o100 == 0):
 			return "", fmt.Errorf("the %s command %s is not an executable file", kind, path)
 		case path == "/":

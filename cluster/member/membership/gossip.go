@@ -15,7 +15,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/cluster/transport/gossip"
 	"github.com/gitopsd/gitopsd/cluster/transport/trust"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -63,7 +63,7 @@ func (m *Manager) watchState(ctx context.Context) error {
 		// Peers would reject outdated keys from a replica that is still catching up.
 		keysAreUsable := m.IsCaughtUp() || early
 		isNeeded := m.Gossip() != nil || !m.isLone(view)
-		if e, _ := view.Secrets.Get(secrets.GossipKeys); keysAreUsable && isNeeded && !bytes.Equal(e.Value.Sealed, sealed) {
+		if e, _ := view.Secrets.Get(vault.GossipKeys); keysAreUsable && isNeeded && !bytes.Equal(e.Value.Sealed, sealed) {
 			if next, err := m.OpenKeyring(view); err == nil {
 				if m.Gossip() == nil {
 					if err := m.startGossip(ctx, g, next.Keys); err != nil {
@@ -157,18 +157,18 @@ func (m *Manager) updateGossipPeers(v *state.View, since uint64) {
 	}
 }
 
-var presences = map[gossip.State]reconcile.Presence{
-	gossip.Here:      reconcile.PresenceAlive,
-	gossip.Suspected: reconcile.PresenceSuspected,
-	gossip.Gone:      reconcile.PresenceGone,
-	gossip.Left:      reconcile.PresenceLeft,
+var presences = map[gossip.State]nodes.Presence{
+	gossip.Here:      nodes.PresenceAlive,
+	gossip.Suspected: nodes.PresenceSuspected,
+	gossip.Gone:      nodes.PresenceGone,
+	gossip.Left:      nodes.PresenceLeft,
 }
 
 // Liveness converts gossip and replication status to the scheduler's input.
-func Liveness(members []gossip.Member, unreached map[string]time.Duration, now time.Time) []reconcile.Sighting {
-	list := make([]reconcile.Sighting, len(members))
+func Liveness(members []gossip.Member, unreached map[string]time.Duration, now time.Time) []nodes.Sighting {
+	list := make([]nodes.Sighting, len(members))
 	for i, m := range members {
-		list[i] = reconcile.Sighting{
+		list[i] = nodes.Sighting{
 			Node:        m.ID,
 			Incarnation: m.Incarnation,
 			Presence:    presences[m.State],
@@ -176,10 +176,10 @@ func Liveness(members []gossip.Member, unreached map[string]time.Duration, now t
 			Unreached:   unreached[m.ID],
 		}
 		if (m.State == gossip.Gone || m.State == gossip.Suspected) && !m.Heard {
-			list[i].Presence = reconcile.PresenceUnheard
+			list[i].Presence = nodes.PresenceUnheard
 		}
 		if m.State == gossip.Suspected && !m.Heard { // suspicion alone never makes a node gone, however long it lasts
-			list[i].For = min(list[i].For, reconcile.LeftGrace/2)
+			list[i].For = min(list[i].For, nodes.LeftGrace/2)
 		}
 	}
 	return list

@@ -15,7 +15,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/store"
 	"github.com/gitopsd/gitopsd/cluster/transport/gossip"
 	"github.com/gitopsd/gitopsd/cluster/transport/trust"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/operate"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -50,9 +50,9 @@ func (l *Leader) Bootstrap(ctx context.Context) error {
 		}
 		items = append(items, item)
 	}
-	if _, ok := v.Secrets.Get(secrets.GossipKeys); !ok {
+	if _, ok := v.Secrets.Get(vault.GossipKeys); !ok {
 		item, err := l.putKeyring(v, Keyring{Keys: [][]byte{newGossipKey()}},
-			l.cfg.Secrets.Recipients(secrets.GossipKeys))
+			l.cfg.Secrets.Recipients(vault.GossipKeys))
 		if err != nil {
 			return err
 		}
@@ -106,7 +106,7 @@ func (l *Leader) RemoveNode(ctx context.Context, op api.Operation) (Change, erro
 	if err != nil {
 		return Change{}, err
 	}
-	item, message, err := reconcile.RemoveNode(v, id, op.Force, l.Now())
+	item, message, err := operate.RemoveNode(v, id, op.Force, l.Now())
 	if err == nil {
 		err = l.checkQuorumWithout(ctx, v, id)
 	}

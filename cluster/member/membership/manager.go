@@ -54,7 +54,7 @@ type Member struct {
 	// GossipTiming sets how fast a failed node is detected. The zero value means gossip.LAN.
 	GossipTiming gossip.Timing
 	// Standby is the crash helper, which vouches for this machine after an agent crash. It may be nil. The name
-	// is released as a field of cluster.Member, and unrelated to the standby copies of volumes.
+	// is released as a field of membership.Member, and unrelated to the standby copies of volumes.
 	Standby gossip.Standby
 
 	// Listen, Dial and Transport replace the host's network if set.
@@ -71,7 +71,7 @@ type Config struct {
 	Member  *Member // nil on a standalone node
 	Store   *store.Store
 	Key     *seal.Key
-	Secrets *secrets.Vault
+	Secrets *vault.Vault
 	// Consistent waits until the local view has all committed entries.
 	Consistent func(context.Context) error
 	// RuntimeFault returns why the node cannot start containers, or nil.

@@ -14,8 +14,8 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/cluster/store"
 	"github.com/gitopsd/gitopsd/cluster/transport/trust"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 )
 
 const (
@@ -107,7 +107,7 @@ func (m *Manager) RecordUpdate(v *state.View) state.Item {
 		return nil
 	}
 	item, now := state.Item{state.Put(m.cfg.ID, e.Version, record)}, m.Now()
-	for i, why := range reconcile.OverlayChanges(v, m.cfg.ID, record.Unreachable) {
+	for i, why := range status.OverlayChanges(v, m.cfg.ID, record.Unreachable) {
 		event := state.Event{Time: now.Wall.UTC(), Kind: "overlay", Reason: why}
 		item = append(item, state.Set(state.EventKey(now.Log, i), event))
 	}
@@ -300,8 +300,8 @@ func (m *Manager) announceAddress(
 
 // hasClusterKeys reports whether the cluster keys that this node needs are sealed to it.
 func (m *Manager) hasClusterKeys(v *state.View, self state.Node) bool {
-	for name, e := range v.Secrets.Below(secrets.ClusterPrefix) {
-		if secrets.IsAlwaysRecipient(name, self) && e.Value.Keys[m.cfg.ID] == nil {
+	for name, e := range v.Secrets.Below(vault.ClusterPrefix) {
+		if vault.IsAlwaysRecipient(name, self) && e.Value.Keys[m.cfg.ID] == nil {
 			return false
 		}
 	}

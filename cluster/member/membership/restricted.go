@@ -6,8 +6,9 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -109,7 +110,7 @@ func isOwnVolume(v *state.View, node string, c state.Change) bool {
 	}
 	if vol.Kind.IsWorkCopy() {
 		for _, task := range v.Tasks.Below(vol.Stack + "/") {
-			if task.Value.Node == node && reconcile.MountsVolume(task.Value, v.ServiceSpec(task.Value.Spec), vol) {
+			if task.Value.Node == node && volumes.MountsVolume(task.Value, v.ServiceSpec(task.Value.Spec), vol) {
 				return true
 			}
 		}
@@ -119,7 +120,7 @@ func isOwnVolume(v *state.View, node string, c state.Change) bool {
 	for _, task := range v.TasksIn(state.SlotKey(state.ServiceKey(vol.Stack, vol.Service), vol.Slot)) {
 		spec, _ := v.Specs.Get(task.Value.Spec)
 		isInSlot := slices.ContainsFunc(spec.Value.Service.Containers, func(c manifest.Container) bool {
-			return strings.HasPrefix(vol.Name, reconcile.SlotVolumes(vol.Stack, c.Name, vol.Slot))
+			return strings.HasPrefix(vol.Name, data.SlotVolumes(vol.Stack, c.Name, vol.Slot))
 		})
 		if task.Value.Node == node && isInSlot {
 			return vol.Kind == manifest.MountAnonymous

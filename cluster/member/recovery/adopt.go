@@ -142,8 +142,8 @@ func (a *adoption) editedSources() map[string]bool {
 func (a *adoption) adoptSecrets(keptSources map[string]bool) {
 	for key, e := range a.remote.Secrets.All() {
 		secret := e.Value
-		source, isCredential := strings.CutPrefix(key, secrets.SourcePrefix)
-		if strings.HasPrefix(key, secrets.ClusterPrefix) || (isCredential && keptSources[source]) {
+		source, isCredential := strings.CutPrefix(key, vault.SourcePrefix)
+		if strings.HasPrefix(key, vault.ClusterPrefix) || (isCredential && keptSources[source]) {
 			continue
 		}
 		// A former value is stored under another key than its name.

@@ -16,7 +16,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/member/backup"
 	"github.com/gitopsd/gitopsd/cluster/store/blob"
 	"github.com/gitopsd/gitopsd/cluster/store/seal"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/gc"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -27,8 +27,8 @@ type Config struct {
 	Version string
 	Key     *seal.Key
 	Blobs   *blob.Store
-	Files   *replication.Files
-	Secrets *secrets.Vault
+	Files   *transfer.Files
+	Secrets *vault.Vault
 	// Dial opens a connection to the [Service.ServeReplica] of a node.
 	Dial func(ctx context.Context, id, address string) (net.Conn, error)
 	// ResolveTip returns the latest commit of a source.
@@ -83,7 +83,7 @@ func (s *Service) Backup(ctx context.Context, req api.BackupRequest) (api.Backup
 	if err != nil {
 		return no, err
 	}
-	want := reconcile.Blobs(view)
+	want := gc.Blobs(view)
 	if err := s.cfg.Files.FetchSpecs(ctx, view, 0); err != nil {
 		s.cfg.Logger.Warn("backup is incomplete: failed to fetch some repository files", "err", err)
 	}

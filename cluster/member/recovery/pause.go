@@ -3,7 +3,7 @@ package recovery
 import (
 	"time"
 
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -20,7 +20,7 @@ const restoreKind = "restore"
 // restoreEventPosition keeps other events with the same log time from overwriting the pause.
 const restoreEventPosition = 9999
 
-func restoreEvent(now reconcile.Now, actor, from string, why state.Reason) state.Item {
+func restoreEvent(now plan.Now, actor, from string, why state.Reason) state.Item {
 	event := state.Event{Time: now.Wall.UTC(), Kind: restoreKind, Actor: actor, From: from, Reason: why}
 	return state.Item{state.Set(state.EventKey(now.Log, restoreEventPosition), event)}
 }

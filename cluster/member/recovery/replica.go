@@ -65,7 +65,7 @@ func (s *Service) sendReplica(ctx context.Context, conn net.Conn) error {
 	server, _ := trust.PeerOf(conn)
 	v, rewrapped := s.View(), map[string]state.Secret{}
 	for name, e := range v.Secrets.All() {
-		if e.Value.Keys[s.cfg.ID] == nil || strings.HasPrefix(name, secrets.ClusterPrefix) {
+		if e.Value.Keys[s.cfg.ID] == nil || strings.HasPrefix(name, vault.ClusterPrefix) {
 			continue
 		}
 		// The server reports the secrets that no node could provide.

@@ -13,8 +13,9 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/store"
 	"github.com/gitopsd/gitopsd/cluster/store/blob"
 	"github.com/gitopsd/gitopsd/cluster/store/seal"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 )
 
 // Restoring is the destination of a restore. The caller opens and closes its resources.
@@ -85,7 +86,7 @@ func (to Restoring) restore(r io.Reader) (Restored, error) {
 		why.ID = ReasonPending
 		why.Message += "; scheduling is paused while the surviving nodes are checked"
 	}
-	items := []state.Item{restoreEvent(reconcile.Now{Log: v.At, Wall: to.Now}, "root", to.Log.ID, why)}
+	items := []state.Item{restoreEvent(plan.Now{Log: v.At, Wall: to.Now}, "root", to.Log.ID, why)}
 	for id, e := range v.Tokens.All() { // join tokens do not survive a restore
 		items = append(items, state.Item{state.Delete[state.Token](id, e.Version)})
 	}
@@ -113,7 +114,7 @@ func (to Restoring) resetIdentity(v *state.View, c state.Entry[state.Cluster]) [
 	next := c.Value
 	next.ID, next.Roots = to.Cluster, ""
 	items := []state.Item{{state.Put("cluster", c.Version, next)}}
-	for _, name := range []string{secrets.CAKey, secrets.GossipKeys} {
+	for _, name := range []string{vault.CAKey, vault.GossipKeys} {
 		if e, ok := v.Secrets.Get(name); ok {
 			items = append(items, state.Item{state.Delete[state.Secret](name, e.Version)})
 		}
@@ -142,7 +143,7 @@ func cancelVolumeRemovals(v *state.View) state.Item {
 			rel, _ = v.Releases.Get(st.Value.Applied.Release)
 		}
 		wouldPrune := st.Value.Removing || !rel.Value.Stack.PruneOff
-		if services, _ := reconcile.VolumeUsers(v, key); len(services) == 0 && wouldPrune {
+		if services, _ := volumes.Users(v, key); len(services) == 0 && wouldPrune {
 			next.Orphan = true
 		}
 		if next != e.Value {

@@ -9,9 +9,11 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/api/report"
 	"github.com/gitopsd/gitopsd/cluster/status/verdict"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 )
 
 // Alert is a concern that may be worth a message. Its own times are log times.
@@ -44,19 +46,19 @@ type Assessment struct {
 	Verdicts []api.Verdict // in the order of the evidence
 
 	view     *state.View
-	now      reconcile.Now
+	now      plan.Now
 	nodes    []api.NodeInfo
 	stacks   map[string]stackState
 	concerns []api.Concern
 }
 
 type stackState struct {
-	reconcile.StackStatus
+	status.StackStatus
 	verdict api.Verdict
 }
 
 // Assess returns the alerts in some evidence. It leaves out previews, whose pull requests show their problems.
-func Assess(v *state.View, e api.Evidence, now reconcile.Now) *Assessment {
+func Assess(v *state.View, e api.Evidence, now plan.Now) *Assessment {
 	s := &Assessment{view: v, now: now, nodes: e.Nodes, stacks: map[string]stackState{}}
 	s.concerns, s.Verdicts = api.Assess(v, e)
 	for i := range e.Stacks {
@@ -68,7 +70,7 @@ func Assess(v *state.View, e api.Evidence, now reconcile.Now) *Assessment {
 			all = append(all, c)
 		}
 	}
-	findNeeds := reconcile.NeededServices(v)
+	findNeeds := status.NeededServices(v)
 	for _, c := range all {
 		c = s.restate(c)
 		if rule := RuleOf(&c); !rule.isSilent && !api.IsPreviewSource(c.Source) && s.pastCrashes(c) == 0 {
@@ -88,7 +90,7 @@ func Assess(v *state.View, e api.Evidence, now reconcile.Now) *Assessment {
 func (s *Assessment) recentCrashes() (all []api.Concern) {
 	for _, e := range s.view.Events.All() {
 		event := &e.Value
-		if event.Kind != converge.EventRestart || s.now.Log.Sub(e.At) > MinClearFor || !event.Reason.Is(state.ClassCrash) {
+		if event.Kind != converge.EventRestart || s.now.Log.Sub(e.At) > MinClearFor || !event.Reason.Is(catalog.ClassCrash) {
 			continue
 		}
 		key, source := state.ServiceKey(event.Stack, event.Service), s.stacks[event.Stack].Source
@@ -121,7 +123,7 @@ func (s *Assessment) restate(c api.Concern) api.Concern {
 	case c.Reason == verdict.ReasonProxyStopped: // one message stands for all stacks
 		c.CausedBy = stack.StoppedProxy
 		c.Title = "the proxy " + stack.StoppedProxy + " is stopped"
-	case c.Reason == reconcile.ReasonPinned && c.Severity == api.SeverityInfo:
+	case c.Reason == plan.ReasonPinned && c.Severity == api.SeverityInfo:
 		return withWaitingCommit(s.view, c)
 	}
 	return c
@@ -140,8 +142,8 @@ func (s *Assessment) newAlert(c api.Concern, rule Rule, findNeeds func(string) [
 		inhibit(s, &a)
 	}
 	dataRollback(s, &a)
-	hasCrashed := slices.ContainsFunc(s.service(c.Subject).Tasks, func(t reconcile.TaskStatus) bool {
-		return t.ID == c.Task && t.Report.Ended.Is(state.ClassCrash)
+	hasCrashed := slices.ContainsFunc(s.service(c.Subject).Tasks, func(t status.TaskStatus) bool {
+		return t.ID == c.Task && t.Report.Ended.Is(catalog.ClassCrash)
 	})
 	isFailure := c.Kind == api.ConcernService && c.Severity.AtLeast(api.SeverityError) && (hasCrashed || !c.IsWaiting())
 	a.CanBeBlip = isFailure && !stack.isDeploying()
@@ -212,13 +214,13 @@ func (s *Assessment) addSuspects(a *Alert) {
 }
 
 // service returns the status of STACK/SERVICE, which is empty if there is none.
-func (s *Assessment) service(key string) reconcile.ServiceStatus {
+func (s *Assessment) service(key string) status.ServiceStatus {
 	stack, name, _ := strings.Cut(key, "/")
 	all := s.stacks[stack].Services
-	if at := slices.IndexFunc(all, func(svc reconcile.ServiceStatus) bool { return svc.Name == name }); at >= 0 {
+	if at := slices.IndexFunc(all, func(svc status.ServiceStatus) bool { return svc.Name == name }); at >= 0 {
 		return all[at]
 	}
-	return reconcile.ServiceStatus{}
+	return status.ServiceStatus{}
 }
 
 // withWaitingCommit turns the note of a manual rollback into a warning, once the pin holds back a new release.

@@ -6,8 +6,9 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 )
 
 // This file finds the ordinary events that explain a concern for a limited time.
@@ -61,9 +62,9 @@ func silentNode(s *Assessment, a *Alert) {
 
 // mayNeedNode reports whether an alert's stack, or a service that it needs, has or may get a task on a node.
 func (s *Assessment) mayNeedNode(a *Alert, node string) bool {
-	mayRunThere := func(svc reconcile.ServiceStatus) bool {
-		isUnplaced := svc.Health != reconcile.Healthy && len(svc.Tasks) < svc.Desired
-		return isUnplaced || slices.ContainsFunc(svc.Tasks, func(t reconcile.TaskStatus) bool {
+	mayRunThere := func(svc status.ServiceStatus) bool {
+		isUnplaced := svc.Health != status.Healthy && len(svc.Tasks) < svc.Desired
+		return isUnplaced || slices.ContainsFunc(svc.Tasks, func(t status.TaskStatus) bool {
 			return t.Node == "" || t.Node == node
 		})
 	}
@@ -137,7 +138,7 @@ func drainedNode(s *Assessment, a *Alert) {
 // unfetchedSource covers a forge while a source cannot be fetched, because both usually have one server and token.
 func unfetchedSource(s *Assessment, a *Alert) {
 	for _, c := range s.concerns {
-		if c.Kind == api.ConcernSource && state.TraitsOf(c.Reason).Fault == state.FaultOutside {
+		if c.Kind == api.ConcernSource && catalog.Lookup(c.Reason).Fault == catalog.FaultOutside {
 			a.Suspects = append(a.Suspects, c.Subject)
 		}
 	}

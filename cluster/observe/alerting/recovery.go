@@ -6,10 +6,11 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/discovery"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -80,7 +81,7 @@ func (s *Assessment) endingInCluster(o Origin) Ending {
 	source, isOfSource := strings.CutPrefix(o.Subject, "source ")
 	isOwn := func(n api.NodeInfo) bool { return "node "+n.Name == o.Subject }
 	isAway := func(n api.NodeInfo) bool {
-		isNeeded := isOwn(n) || o.Reason == reconcile.ReasonOverlayUnreachable
+		isNeeded := isOwn(n) || o.Reason == status.ReasonOverlayUnreachable
 		return isNeeded && (n.Gone != nil || n.Presence() == api.NodeSilent)
 	}
 	switch {
@@ -137,14 +138,14 @@ func (s *Assessment) pastCrashes(c api.Concern) (crashes int) {
 }
 
 // startOf returns when a task last started, or else when its report changed.
-func startOf(t *reconcile.TaskStatus) time.Time {
+func startOf(t *status.TaskStatus) time.Time {
 	if t.Report.StartedUnix == 0 {
 		return t.Since
 	}
 	return time.Unix(t.Report.StartedUnix, 0)
 }
 
-func isStopped(svc reconcile.ServiceStatus) bool { return svc.Reason.ID == api.ReasonStopped }
+func isStopped(svc status.ServiceStatus) bool { return svc.Reason.ID == api.ReasonStopped }
 
 // isDeploying is also true while the stack rolls back.
 func (s *stackState) isDeploying() bool {
@@ -153,21 +154,21 @@ func (s *stackState) isDeploying() bool {
 
 // isStarting reports whether a service is starting, or a site has yet to answer after a restart.
 func (s *stackState) isStarting() bool {
-	return s.Health == reconcile.Progressing || s.verdict.IsConfirming
+	return s.Health == status.Progressing || s.verdict.IsConfirming
 }
 
 // hasUnaskedSite reports whether a site cannot be requested now.
 func (s *stackState) hasUnaskedSite() bool {
 	return slices.ContainsFunc(s.Sites, func(site state.Site) bool {
 		isUnreachable := site.Answer == state.AnswerNoTask || site.Answer == state.AnswerUnknown
-		return isUnreachable || site.Answer == state.AnswerIdle && s.Health != reconcile.Healthy
+		return isUnreachable || site.Answer == state.AnswerIdle && s.Health != status.Healthy
 	})
 }
 
 // hasReturningSite reports whether a site has not answered since its service was stopped.
 func (s *stackState) hasReturningSite() bool {
 	return slices.ContainsFunc(s.Sites, func(site state.Site) bool {
-		shouldServe := slices.ContainsFunc(s.Services, func(svc reconcile.ServiceStatus) bool {
+		shouldServe := slices.ContainsFunc(s.Services, func(svc status.ServiceStatus) bool {
 			return svc.Name == site.Service && svc.Desired > 0 && !svc.Asleep
 		})
 		return shouldServe && site.Good != "" && (site.Answer == state.AnswerIdle || site.Answer == state.AnswerNoTask)
@@ -182,7 +183,7 @@ func (s *stackState) hasLostSite() bool {
 	}
 	leavesNoSite := func(p manifest.Problem) bool {
 		isProxied := func(site state.Site) bool { return site.Service == p.Service && site.Proxy != "" }
-		return p.Rule == reconcile.ReasonInvalidRule && !slices.ContainsFunc(s.Sites, isProxied)
+		return p.Rule == discovery.ReasonInvalidRule && !slices.ContainsFunc(s.Sites, isProxied)
 	}
 	return slices.ContainsFunc(s.Sites, isDoubted) || slices.ContainsFunc(s.Problems, leavesNoSite)
 }

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/builds"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -15,8 +15,8 @@ func TestPruningSparesTheCacheOfARunningBuild(t *testing.T) {
 	n.ID, n.BuildDir = "here", t.TempDir()
 	log := state.New()
 	entry, err := state.Encode(state.Command{At: time.Now(), Items: []state.Item{{
-		reconcile.Builds.Set("busy/1", reconcile.Build{Phase: reconcile.BuildRunning, Node: "here"}),
-		reconcile.Builds.Set("elsewhere/1", reconcile.Build{Phase: reconcile.BuildRunning, Node: "there"}),
+		builds.Builds.Set("busy/1", builds.Build{Phase: builds.BuildRunning, Node: "here"}),
+		builds.Builds.Set("elsewhere/1", builds.Build{Phase: builds.BuildRunning, Node: "there"}),
 	}}})
 	if err == nil {
 		_, err = log.Apply(1, 1, entry)

@@ -10,7 +10,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/cluster/control/peer"
-	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/runtime"
 )
 
 const (
@@ -20,7 +20,7 @@ const (
 
 // Config describes the storage of this node.
 type Config struct {
-	Store worker.ImageStore
+	Store runtime.ImageStore
 	// History is the number of earlier revisions of each stack whose images stay while the disk has room.
 	History                   int
 	DataDir, DataRoot, LogDir string

@@ -13,8 +13,8 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
-	"github.com/gitopsd/gitopsd/cluster/worker"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/cluster/runtime"
+	"github.com/gitopsd/gitopsd/reconcile/builds"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -38,7 +38,7 @@ type image struct {
 }
 
 // classify returns the images in the order of removal: unused ones, then those of the oldest revisions.
-func classify(stored []worker.StoredImage, v *state.View, now time.Time) []image {
+func classify(stored []runtime.StoredImage, v *state.View, now time.Time) []image {
 	refs, names := findReferences(v), currentNames(v)
 	images := make([]image, len(stored))
 	for i, s := range stored {
@@ -121,8 +121,8 @@ func (n *node) pruneBuildCaches(ctx context.Context, isDryRun bool) (total int64
 	for _, dir := range dirs {
 		size, _ := treeSize(ctx, dir, nil) // a lower bound will do
 		isInUse := false
-		for _, e := range reconcile.Builds.Below(n.View(), filepath.Base(filepath.Dir(dir))+"/") {
-			isInUse = isInUse || e.Value.Phase == reconcile.BuildRunning && e.Value.Node == n.ID
+		for _, e := range builds.Builds.Below(n.View(), filepath.Base(filepath.Dir(dir))+"/") {
+			isInUse = isInUse || e.Value.Phase == builds.BuildRunning && e.Value.Node == n.ID
 		}
 		trash := dir + "-" + rand.Text()[:4] // BuildKit must never find half of a cache
 		if isDryRun || !isInUse && os.Rename(dir, trash) == nil && os.RemoveAll(trash) == nil {

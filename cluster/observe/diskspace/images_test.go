@@ -11,17 +11,17 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
-	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
 type fakeStore struct {
-	worker.ImageStore
-	images  []worker.StoredImage
+	runtime.ImageStore
+	images  []runtime.StoredImage
 	removed []string
 }
 
-func (s *fakeStore) StoredImages(context.Context, bool) ([]worker.StoredImage, error) {
+func (s *fakeStore) StoredImages(context.Context, bool) ([]runtime.StoredImage, error) {
 	return s.images, nil
 }
 
@@ -60,7 +60,7 @@ func newNode(t *testing.T, history int) (*node, *fakeStore) {
 		"v1": 2 * time.Hour, "v2": 9 * time.Hour, "v3": 99 * time.Hour, "old": 3 * time.Hour, "recent": 10 * time.Minute,
 		"new": time.Second, "imported": 99 * time.Hour, "running": 99 * time.Hour,
 	} {
-		store.images = append(store.images, worker.StoredImage{
+		store.images = append(store.images, runtime.StoredImage{
 			Digest: digest, Names: []string{digest}, Added: time.Now().Add(-age), Imported: digest == "imported",
 			HasContainer: digest == "running", Parts: map[string]int64{"base": 100, digest: 1},
 		})

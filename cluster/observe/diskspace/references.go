@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/builds"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -75,7 +75,7 @@ func findReferences(v *state.View) references {
 		for _, c := range spec.Value.Service.Containers {
 			for _, stack := range ref.stacks {
 				if c.IsBuilt() {
-					build, _ := reconcile.Builds.Get(v, reconcile.BuildName(stack, &c))
+					build, _ := builds.Builds.Get(v, builds.Name(stack, &c))
 					images.add(build.Value.Digest, ref.depth, stack)
 				} else if _, digest, isPinned := strings.Cut(c.Reference(), "@"); isPinned {
 					images.add(digest, ref.depth, stack)
@@ -86,7 +86,7 @@ func findReferences(v *state.View) references {
 	for _, img := range state.PendingImages.All(v) {
 		images.add(img.Value.Digest, 0)
 	}
-	for _, build := range reconcile.Builds.All(v) {
+	for _, build := range builds.Builds.All(v) {
 		if _, isKnown := images[build.Value.Digest]; !isKnown { // as for a preview that is not applied yet
 			images.add(build.Value.Digest, 1, build.Value.Stack)
 		}

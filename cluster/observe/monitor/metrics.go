@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/cluster/worker"
 )
 
@@ -70,7 +71,7 @@ func emitSample(emit api.Emit, s worker.Sample, labels ...string) {
 		emit(api.MetricContainerTxDropped, float64(i.TxDropped), labels...)
 	}
 	if len(s.Disks) == 0 { // no I/O so far is a rate of zero, not missing data
-		s.Disks = []worker.DiskCounters{{}}
+		s.Disks = []runtime.DiskCounters{{}}
 	}
 	for _, d := range s.Disks {
 		labels := append(slices.Clip(labels), d.Device)

@@ -13,9 +13,9 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/fixtures/sim"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 )
 
 // playBackups returns what a receiver gets. Each word lasts a minute, and has a letter for each of three stacks: its
@@ -26,7 +26,7 @@ func (r *receiver) playBackups(story string) string {
 		var e api.Evidence
 		for i, letter := range word {
 			n := api.Notice{Stack: "abc"[i : i+1], Service: "db", Reason: state.Reason{ID: "backup.failed"}, Repository: "nas on n1"}
-			e.Stacks = append(e.Stacks, reconcile.StackStatus{Name: n.Stack, Ready: true})
+			e.Stacks = append(e.Stacks, status.StackStatus{Name: n.Stack, Ready: true})
 			switch letter {
 			case '-':
 				continue
@@ -198,10 +198,10 @@ func TestBlockByPolicyNamesItsCommit(t *testing.T) {
 		if err = errors.Join(err, stackErr); err != nil {
 			t.Fatal(err)
 		}
-		status := reconcile.StackStatus{Name: "shop", Sync: reconcile.Blocked, Reasons: []state.Reason{{ID: rollout.ReasonPolicy}}}
+		st := status.StackStatus{Name: "shop", Sync: status.Blocked, Reasons: []state.Reason{{ID: rollout.ReasonPolicy}}}
 		r := receiver{to: atOnce}
-		got := r.step(s.View(), api.Evidence{Now: now, Stacks: []reconcile.StackStatus{status}})
-		got = append(got, r.receive(s.View(), api.Evidence{Now: now.Add(time.Minute), Stacks: []reconcile.StackStatus{{Name: "shop"}}})...)
+		got := r.step(s.View(), api.Evidence{Now: now, Stacks: []status.StackStatus{st}})
+		got = append(got, r.receive(s.View(), api.Evidence{Now: now.Add(time.Minute), Stacks: []status.StackStatus{{Name: "shop"}}})...)
 		if len(got) != 2 || got[0].Commit != c.want || got[1].Commit != "" {
 			t.Fatalf("%s: got %+v", name, got)
 		}

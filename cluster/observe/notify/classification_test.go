@@ -14,6 +14,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/observe/alerting"
 	"github.com/gitopsd/gitopsd/cluster/status/explain"
 	"github.com/gitopsd/gitopsd/fixtures/golden"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -39,7 +40,7 @@ func TestClassification(t *testing.T) {
 			differences = append(differences, difference)
 		}
 		ids[difference] = append(ids[difference], entry.ID)
-		if line := describeTraits(state.TraitsOf(entry.ID)); line != "" {
+		if line := describeTraits(catalog.Lookup(entry.ID)); line != "" {
 			fmt.Fprintf(&traits, "%s: %s\n", entry.ID, line)
 		}
 	}
@@ -102,7 +103,7 @@ func describeClass(v *state.View, c api.Concern) string {
 	return strings.NewReplacer("/"+c.Reason+"/", "/ID/", `"`+c.Reason+`"`, `"ID"`, shortHash(c.Message), c.Message).Replace(text)
 }
 
-func describeTraits(traits state.Traits) string {
+func describeTraits(traits catalog.Row) string {
 	words := []string{string(traits.Fault), string(traits.EndedBy)}
 	for bit, name := range classNames {
 		if traits.Is(1 << bit) {

@@ -13,7 +13,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -62,7 +62,7 @@ func (c *testCluster) View() (v *state.View) {
 	return v
 }
 
-func (c *testCluster) Now() reconcile.Now { return reconcile.Now{Log: time.Now(), Wall: time.Now()} }
+func (c *testCluster) Now() plan.Now { return plan.Now{Log: time.Now(), Wall: time.Now()} }
 
 func (c *testCluster) Changed(after uint64) <-chan struct{} {
 	c.mu.Lock()
@@ -260,7 +260,7 @@ func TestDriftBlocksAndBackups(t *testing.T) {
 
 func TestBlockedDeploymentIsWithdrawn(t *testing.T) {
 	withCluster(t, api.NotifySettings{Severity: api.NotifySeverityWarning}, func(c *testCluster) {
-		broken := state.Wanted{Decision: state.DecisionFailed, Reasons: []state.Reason{{ID: reconcile.ReasonRender}}}
+		broken := state.Wanted{Decision: state.DecisionFailed, Reasons: []state.Reason{{ID: plan.ReasonRender}}}
 		for range 2 {
 			c.apply(state.Set("shop", state.Stack{Name: "shop", Applied: &state.Applied{}, Wanted: broken}))
 			c.apply(finished("shop", state.Deployed))

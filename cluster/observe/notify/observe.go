@@ -12,8 +12,9 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/observe/alerting"
 	"github.com/gitopsd/gitopsd/cluster/status/verdict"
 	"github.com/gitopsd/gitopsd/cluster/worker"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/builds"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -22,7 +23,7 @@ import (
 // observation is everything that can be reported at one time.
 type observation struct {
 	*alerting.Assessment
-	now         reconcile.Now
+	now         plan.Now
 	alerts      []*alert // causes before effects
 	crashes     []*alert
 	standstills []occurrence // also the short ones, which have no sequence
@@ -46,7 +47,7 @@ type occurrence struct {
 
 func observe(v *state.View, e api.Evidence, logTime time.Time) *observation {
 	o := &observation{
-		now:   reconcile.Now{Log: logTime, Wall: e.Now},
+		now:   plan.Now{Log: logTime, Wall: e.Now},
 		byKey: map[incidentKey]*alert{}, byCause: map[string][]*alert{}, occurrences: map[string][]occurrence{},
 		rollbacks: map[string]time.Time{}, isDeploying: map[string]bool{},
 	}
@@ -149,7 +150,7 @@ func outcomes(v *state.View, s state.Stack, result api.Verdict) (list []occurren
 }
 
 func isPinnedByUser(s *state.Stack) bool {
-	return s.IsRollback() && s.Pinned.ID == reconcile.ReasonPinned
+	return s.IsRollback() && s.Pinned.ID == plan.ReasonPinned
 }
 
 func describeOutcome(o api.Deployment, isPinned bool) string {
@@ -212,7 +213,7 @@ func (o *observation) addEvents(v *state.View) {
 		if isStackRemoval(e.Value) {
 			lastPrune[e.Value.Stack] = e.Version
 			removedBy[e.Value.Stack] = cmp.Or(e.Value.Revision.Commit, removedBy[e.Value.Stack])
-		} else if e.Value.Kind == string(reconcile.ActAccept) {
+		} else if e.Value.Kind == string(plan.ActAccept) {
 			delete(removedBy, e.Value.Stack) // it has returned
 		}
 	}
@@ -222,7 +223,7 @@ func (o *observation) addEvents(v *state.View) {
 			isPreview[event.Stack] = api.IsPreviewSource(event.Source)
 		}
 		var n notification
-		switch isRemoval := event.Kind == string(reconcile.ActRemove) && !isPreview[event.Stack]; {
+		switch isRemoval := event.Kind == string(plan.ActRemove) && !isPreview[event.Stack]; {
 		case event.Kind == converge.EventDrift:
 			n = describe(kindDrift, api.NotifySeverityWarning, event.Stack, titleOf(event.Task, event.Reason), event.Reason)
 			// Grouping can delay the message until after the repair.
@@ -248,7 +249,7 @@ func (o *observation) addEvents(v *state.View) {
 }
 
 func isStackRemoval(e state.Event) bool {
-	return e.Kind == string(reconcile.ActRemove) && e.Reason.ID == reconcile.ReasonPruned && e.Service == ""
+	return e.Kind == string(plan.ActRemove) && e.Reason.ID == plan.ReasonPruned && e.Service == ""
 }
 
 func titleOf(subject string, why state.Reason) string {
@@ -257,8 +258,8 @@ func titleOf(subject string, why state.Reason) string {
 
 // describeBuild says if a built container has kept its image. The image's name would tell a reader nothing.
 func describeBuild(v *state.View, stack string, old, next *manifest.Container) string {
-	was, _ := reconcile.Builds.Get(v, reconcile.BuildName(stack, old))
-	now, _ := reconcile.Builds.Get(v, reconcile.BuildName(stack, next))
+	was, _ := builds.Builds.Get(v, builds.Name(stack, old))
+	now, _ := builds.Builds.Get(v, builds.Name(stack, next))
 	if was.Value.Digest != "" && was.Value.Digest == now.Value.Digest {
 		return " (same image)"
 	}

@@ -9,8 +9,9 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/fixtures/sim"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 )
 
 // play shows a story to a receiver, and returns what it gets and when. Each word is either CONDITIONS:DURATION, with the
@@ -50,8 +51,8 @@ func (r *receiver) play(t *testing.T, story string) string {
 		for end := now.Add(d); now.Before(end); now = now.Add(tick) {
 			e := shopWith(conditions, now)
 			if !dbStarted.IsZero() {
-				task := reconcile.TaskStatus{Report: state.Report{StartedUnix: dbStarted.Unix()}}
-				e.Stacks[0].Services = append(e.Stacks[0].Services, reconcile.ServiceStatus{Name: "db", Tasks: []reconcile.TaskStatus{task}})
+				task := status.TaskStatus{Report: state.Report{StartedUnix: dbStarted.Unix()}}
+				e.Stacks[0].Services = append(e.Stacks[0].Services, status.ServiceStatus{Name: "db", Tasks: []status.TaskStatus{task}})
 			}
 			for _, n := range r.step(s.View(), e) {
 				got = append(got, fmt.Sprint(now.Sub(start), " ", n.Title))
@@ -177,7 +178,7 @@ func TestRequestedRollbacksDoNotRing(t *testing.T) {
 	ended := time.Unix(1e9, 0)
 	for kind, s := range map[string]state.Stack{
 		kindRolledBack: {Outcome: state.Outcome{Kind: state.RolledBack, Ended: ended, Reason: state.Reason{ID: "rollout.aborted"}}},
-		kindDeployed:   {Outcome: state.Outcome{Kind: state.Deployed, Ended: ended}, Pinned: &state.Reason{ID: reconcile.ReasonPinned}},
+		kindDeployed:   {Outcome: state.Outcome{Kind: state.Deployed, Ended: ended}, Pinned: &state.Reason{ID: plan.ReasonPinned}},
 	} {
 		s.Applied = &state.Applied{}
 		n := outcomes(state.New().View(), s, api.Verdict{})[0].notification
@@ -265,8 +266,8 @@ func TestFailingContainerOfAReadyTaskIsSent(t *testing.T) {
 	e := shopWith("well", time.Unix(1e9, 0))
 	why := state.Reason{ID: "task.crash-loop"}
 	report := state.Report{Phase: state.PhaseRunning, Health: state.HealthHealthy, Reason: why, StartedUnix: 1e9 - 120}
-	e.Stacks[0].Services = []reconcile.ServiceStatus{{
-		Name: "vpn", Health: reconcile.Degraded, Desired: 1, Ready: 1, Reason: why, Tasks: []reconcile.TaskStatus{{Report: report}},
+	e.Stacks[0].Services = []status.ServiceStatus{{
+		Name: "vpn", Health: status.Degraded, Desired: 1, Ready: 1, Reason: why, Tasks: []status.TaskStatus{{Report: report}},
 	}}
 	if sent := (&receiver{to: atOnce}).step(state.New().View(), e); len(sent) != 1 {
 		t.Errorf("sent %+v", sent)

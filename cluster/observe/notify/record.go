@@ -13,9 +13,10 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/cluster/observe/alerting"
 	"github.com/gitopsd/gitopsd/cluster/status/journal"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 )
 
 // This file keeps the record of incidents. Unlike a topic, it needs no destination and outlives the incident.
@@ -189,7 +190,7 @@ func (r *recording) startOf(a *alert, last *journal.Entry, cause string) (began 
 
 // refine gives an entry what a later alert knows better.
 func refine(e, next *journal.Entry, a *alert, wasOpen bool) {
-	isClearer := !a.IsWaiting() && (!wasOpen || state.TraitsOf(e.Reason).Is(state.ClassWaiting))
+	isClearer := !a.IsWaiting() && (!wasOpen || catalog.Lookup(e.Reason).Is(catalog.ClassWaiting))
 	if isClearer && e.Severity == next.Severity || !e.Severity.AtLeast(next.Severity) {
 		e.Description = next.Description
 	}
@@ -243,9 +244,9 @@ func (r *recording) continues(e, next *journal.Entry, began time.Time) bool {
 // hasSameCause reports whether a fault that returns continues an entry. The first sign of a crash may be a restart.
 func hasSameCause(e, next *journal.Entry) bool {
 	isCrash := func(reason string) bool {
-		return reason != converge.ReasonOOM && state.TraitsOf(reason).Is(state.ClassCrash)
+		return reason != converge.ReasonOOM && catalog.Lookup(reason).Is(catalog.ClassCrash)
 	}
-	isRestart := state.TraitsOf(e.Reason).Is(state.ClassCrash) && state.TraitsOf(next.Reason).Is(state.ClassWaiting)
+	isRestart := catalog.Lookup(e.Reason).Is(catalog.ClassCrash) && catalog.Lookup(next.Reason).Is(catalog.ClassWaiting)
 	isRepeated := (e.Reason == next.Reason || isRestart) && next.CausedBy != bootCause // each boot is its own cause
 	return e.CausedBy == next.CausedBy && (isRepeated || isCrash(e.Reason) && isCrash(next.Reason))
 }
@@ -253,7 +254,7 @@ func hasSameCause(e, next *journal.Entry) bool {
 // isIntended reports whether a stop explains an alert. A site still fails for a while after the stop has ended.
 func (r *recording) isIntended(a *alert, began time.Time) bool {
 	isOld := a.Site != "" && r.now.Wall.Sub(began) > alerting.MaxGap
-	return r.now.Log.Before(a.IntendedUntil) || isOld && slices.ContainsFunc(reconcile.NeededServices(r.view)(a.Subject), func(key string) bool {
+	return r.now.Log.Before(a.IntendedUntil) || isOld && slices.ContainsFunc(status.NeededServices(r.view)(a.Subject), func(key string) bool {
 		svc, _ := r.view.Services.Get(key)
 		return svc.Value.Hold == state.HoldStopped || r.now.Log.Sub(svc.At) < 2*alerting.MaxGap
 	})
@@ -349,7 +350,7 @@ func (r *recording) trim(oldest time.Time) map[string]time.Time {
 }
 
 // watchSites updates the periods in which each site is known to have worked.
-func (r *recording) watchSites(stacks []reconcile.StackStatus, lost map[string]time.Time, oldest time.Time) {
+func (r *recording) watchSites(stacks []status.StackStatus, lost map[string]time.Time, oldest time.Time) {
 	sites, works := map[string]journal.WatchedSite{}, map[string]bool{}
 	for name, e := range journal.Coverage.All(r.stored) {
 		sites[name] = e.Value

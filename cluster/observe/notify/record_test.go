@@ -15,7 +15,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/cluster/observe/alerting"
 	"github.com/gitopsd/gitopsd/cluster/status/journal"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -24,7 +24,7 @@ type testLeader struct{ *testCluster }
 
 func (testLeader) Do(context.Context, func() error) error { return errors.ErrUnsupported }
 
-func (testLeader) ProposePlan(context.Context, *reconcile.Plan, *state.View) error {
+func (testLeader) ProposePlan(context.Context, *plan.Plan, *state.View) error {
 	return errors.ErrUnsupported
 }
 
@@ -283,7 +283,7 @@ func TestPowerCutOfOneOfSeveralNodesIsAnOutage(t *testing.T) {
 
 // recordAlert records one pass with one alert.
 func recordAlert(r *recording, now time.Time, c api.Concern) {
-	r.now = reconcile.Now{Log: now, Wall: now}
+	r.now = plan.Now{Log: now, Wall: now}
 	r.present = map[string]bool{}
 	c.Kind, c.Subject, c.Stack = api.ConcernService, "shop/web", "shop"
 	r.addAlert(newAlert(r.view, alerting.Alert{Concern: c}), false)
@@ -300,10 +300,10 @@ func newRecording(now time.Time) *recording {
 func TestLaterEvidenceWidensTheMarginOfAnIncident(t *testing.T) {
 	now := time.Unix(1e9, 0).UTC()
 	r := newRecording(now)
-	recordAlert(r, now, api.Concern{Severity: api.SeverityCritical, Reason: reconcile.ReasonRouteErrors, Since: now})
+	recordAlert(r, now, api.Concern{Severity: api.SeverityCritical, Reason: plan.ReasonRouteErrors, Since: now})
 	now = now.Add(30 * time.Second)
 	recordAlert(r, now, api.Concern{
-		Severity: api.SeverityCritical, Reason: reconcile.ReasonRouteErrors, Since: now, Margin: manifest.Duration(time.Minute),
+		Severity: api.SeverityCritical, Reason: plan.ReasonRouteErrors, Since: now, Margin: manifest.Duration(time.Minute),
 	})
 	if len(r.entries) != 1 || r.entries[0].MarginSeconds != 30 {
 		t.Errorf("recorded %+v", r.entries)

@@ -8,8 +8,10 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/observe/alerting"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/discovery"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -41,40 +43,40 @@ func (r *receiver) receive(v *state.View, e api.Evidence) []notification {
 // shopWith returns the evidence of a deployed stack with some conditions, which are joined by "+".
 func shopWith(conditions string, now time.Time) api.Evidence {
 	e := api.Evidence{Now: now}
-	s := reconcile.StackStatus{Name: "shop", Health: reconcile.Healthy}
+	s := status.StackStatus{Name: "shop", Health: status.Healthy}
 	s.Outcome = state.Outcome{Kind: state.Deployed, Started: now.Add(-time.Hour), Ended: now.Add(-time.Hour)}
 	site := state.Site{URL: "shop.test", Service: "web", Proxy: "edge/proxy", Answer: "200", Grade: state.SiteWorking}
-	edge := reconcile.StackStatus{Name: "edge"}
-	failure := state.Reason{ID: reconcile.ReasonRouteErrors, Message: "fails", Cause: state.Cause{Service: "web", Site: site.URL}}
+	edge := status.StackStatus{Name: "edge"}
+	failure := state.Reason{ID: plan.ReasonRouteErrors, Message: "fails", Cause: state.Cause{Service: "web", Site: site.URL}}
 	for condition := range strings.SplitSeq(conditions, "+") {
-		down := reconcile.ServiceStatus{Name: condition, Health: reconcile.Degraded, Desired: 1}
+		down := status.ServiceStatus{Name: condition, Health: status.Degraded, Desired: 1}
 		switch condition {
 		case "web", "db":
 			s.Services = append(s.Services, down)
 		case "partly":
-			s.Services = append(s.Services, reconcile.ServiceStatus{Name: "web", Health: reconcile.Degraded, Desired: 2, Ready: 1})
+			s.Services = append(s.Services, status.ServiceStatus{Name: "web", Health: status.Degraded, Desired: 2, Ready: 1})
 		case "exited", "oom", "restart", "starting":
 			down.Name = "web"
 			down.Reason.ID = "task." + condition
 			down.DependsOn = []string{"db"}
-			down.Tasks = []reconcile.TaskStatus{{Task: state.Task{Node: "n1"}}}
+			down.Tasks = []status.TaskStatus{{Task: state.Task{Node: "n1"}}}
 			s.Services = append(s.Services, down)
 		case "unpulled":
-			updating := reconcile.ServiceStatus{Name: "web", Health: reconcile.Progressing, Desired: 1, Ready: 1, Step: state.StepUpdating}
+			updating := status.ServiceStatus{Name: "web", Health: status.Progressing, Desired: 1, Ready: 1, Step: state.StepUpdating}
 			updating.Reason.ID = "image.registry"
-			updating.Tasks = []reconcile.TaskStatus{{Report: state.Report{Retry: true, Reason: updating.Reason}}}
+			updating.Tasks = []status.TaskStatus{{Report: state.Report{Retry: true, Reason: updating.Reason}}}
 			s.Services = append(s.Services, updating)
 		case "lost":
 			down.Name = "web"
-			down.Reason.ID = reconcile.ReasonNodeGone
+			down.Reason.ID = plan.ReasonNodeGone
 			s.Services = append(s.Services, down)
 			e.Nodes = []api.NodeInfo{{ID: "n2", Node: state.Node{Name: "n2", Gone: &state.Gone{Since: now}}}}
 		case "stopped":
-			s.Services = append(s.Services, reconcile.ServiceStatus{Name: "web", Reason: state.Reason{ID: api.ReasonStopped}})
+			s.Services = append(s.Services, status.ServiceStatus{Name: "web", Reason: state.Reason{ID: api.ReasonStopped}})
 		case "maintenance":
-			s.Services = append(s.Services, reconcile.ServiceStatus{Name: "worker", Reason: state.Reason{ID: api.ReasonStopped}})
+			s.Services = append(s.Services, status.ServiceStatus{Name: "worker", Reason: state.Reason{ID: api.ReasonStopped}})
 		case "paused":
-			s.Services = append(s.Services, reconcile.ServiceStatus{Name: "web", Reason: state.Reason{ID: "rollout.promote"}})
+			s.Services = append(s.Services, status.ServiceStatus{Name: "web", Reason: state.Reason{ID: "rollout.promote"}})
 		case "erring":
 			s.LastErrors = now
 		case "hung":
@@ -84,7 +86,7 @@ func shopWith(conditions string, now time.Time) api.Evidence {
 		case "dataless":
 			e.Notices = []api.Notice{{Stack: "shop", Service: "web", Reason: state.Reason{ID: "volume.data-missing"}}}
 		case "overlay":
-			e.Conditions = []state.Reason{{ID: reconcile.ReasonOverlayUnreachable}}
+			e.Conditions = []state.Reason{{ID: status.ReasonOverlayUnreachable}}
 		case "silent":
 			e.Nodes = []api.NodeInfo{{ID: "n1", Node: state.Node{Name: "n1"}, Silent: true}}
 		case "removed":
@@ -113,7 +115,7 @@ func shopWith(conditions string, now time.Time) api.Evidence {
 			site.Grade = state.SiteDoubted
 			site.IsOutside = condition == "outside"
 		case "restarted":
-			s.Services = append(s.Services, reconcile.ServiceStatus{Name: "web", Health: reconcile.Healthy, Desired: 1, Ready: 1})
+			s.Services = append(s.Services, status.ServiceStatus{Name: "web", Health: status.Healthy, Desired: 1, Ready: 1})
 			site.Good = "200"
 			site.Answer = state.AnswerIdle
 			site.Grade = ""
@@ -128,7 +130,7 @@ func shopWith(conditions string, now time.Time) api.Evidence {
 			s.StoppedProxy = site.Proxy
 		case "typo":
 			site.Proxy = ""
-			s.Problems = []manifest.Problem{{Severity: manifest.Warn, Rule: reconcile.ReasonInvalidRule, Service: "web"}}
+			s.Problems = []manifest.Problem{{Severity: manifest.Warn, Rule: discovery.ReasonInvalidRule, Service: "web"}}
 		case "unknown":
 			site.Answer = state.AnswerUnknown
 			site.Grade = ""
@@ -138,7 +140,7 @@ func shopWith(conditions string, now time.Time) api.Evidence {
 		}
 	}
 	s.Sites = []state.Site{site}
-	e.Stacks = []reconcile.StackStatus{s, edge}
+	e.Stacks = []status.StackStatus{s, edge}
 	return e
 }
 
@@ -228,7 +230,7 @@ func TestCommitThatWaitsForUnpinIsSent(t *testing.T) {
 			Applied: &state.Applied{Release: "good"},
 			Outcome: state.Outcome{Kind: state.Deployed, Release: "good"},
 			History: []state.Outcome{{Kind: state.Deployed, Release: "bad"}},
-			Pinned:  &state.Reason{ID: reconcile.ReasonPinned, Message: "rolled back"},
+			Pinned:  &state.Reason{ID: plan.ReasonPinned, Message: "rolled back"},
 		}
 		c.apply(state.Set("shop", stack))
 		c.expect(time.Hour)

@@ -5,12 +5,12 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
 func TestSecurityEventsAreSentOnce(t *testing.T) {
-	now := reconcile.Now{Log: time.Unix(100, 0), Wall: time.Unix(100, 0)}
+	now := plan.Now{Log: time.Unix(100, 0), Wall: time.Unix(100, 0)}
 	event := state.Event{Kind: api.EventSecurity, Stack: "shop", Service: "web", Reason: state.Reason{ID: "image.vulnerable"}}
 	s := state.New()
 	data, err := state.Encode(state.Command{At: now.Log, Items: []state.Item{{state.Set(state.EventKey(now.Log, 0), event)}}})

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -150,7 +150,7 @@ func (p *pass) awaitsCommit(n notification) bool {
 }
 
 // current returns a copy of a stored topic, without what has expired.
-func (t topic) current(now reconcile.Now) topic {
+func (t topic) current(now plan.Now) topic {
 	isExpired := func(n notification) bool { return now.Wall.Sub(n.Time) > retention }
 	t.Pending = slices.DeleteFunc(slices.Clone(t.Pending), isExpired)
 	t.Incidents = maps.Clone(t.Incidents)

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -106,7 +106,7 @@ func (t topic) isEmpty() bool {
 	return t.Open == nil && t.Sequence == 0 && len(t.Pending)+len(t.Incidents)+len(t.Blips) == 0 && t.QuietUntil.IsZero()
 }
 
-func (t *topic) trackOccurrences(d destination, subject string, all []occurrence, now reconcile.Now) {
+func (t *topic) trackOccurrences(d destination, subject string, all []occurrence, now plan.Now) {
 	reported := t.Sequence
 	for _, e := range all {
 		if e.sequence > reported && e.at.After(d.Since) && d.accepts(e.notification) {
@@ -131,7 +131,7 @@ func (d destination) delay() time.Duration {
 }
 
 // enqueue appends a notification, or groups it with the last one if the topic is quiet or full.
-func (t *topic) enqueue(subject string, n notification, now reconcile.Now) {
+func (t *topic) enqueue(subject string, n notification, now plan.Now) {
 	limit := maxPending
 	if now.Log.Before(t.QuietUntil) {
 		limit = 1
@@ -146,7 +146,7 @@ func (t *topic) enqueue(subject string, n notification, now reconcile.Now) {
 }
 
 // acknowledge removes the delivered notifications, and reports whether the topic had any of them.
-func (t *topic) acknowledge(d destination, batch []notification, now reconcile.Now) (changed bool) {
+func (t *topic) acknowledge(d destination, batch []notification, now plan.Now) (changed bool) {
 	for _, sent := range batch {
 		if i := slices.IndexFunc(t.Pending, func(n notification) bool { return n.ID == sent.ID }); i >= 0 {
 			t.Pending, changed = slices.Delete(slices.Clone(t.Pending), i, i+1), true

@@ -20,7 +20,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/cluster/disk/volumedirs"
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -94,13 +94,13 @@ func New(host feature.Host, cfg Config) feature.Feature {
 	}
 	shared := &hostDisks{view: host.View, node: host.ID, own: watched}
 	c := &checker{State: host.State, node: host.ID, lowDisks: shared.findLow, checks: []check{
-		{reconcile.ReasonRuntime, api.SeverityCritical, "cannot observe or restart its tasks",
+		{nodes.ReasonRuntime, api.SeverityCritical, "cannot observe or restart its tasks",
 			"restart containerd there", w.CheckRuntime, true},
 		{api.ReasonDiskFull, api.SeverityCritical, "cannot write to its disk", "free space there", checkFull, true},
 		{api.ReasonNodeStuck, api.SeverityCritical, "is stuck", "", logFault, false},
 		{ReasonDNS, api.SeverityCritical, "does not answer the DNS queries of its tasks",
 			"free port 7453 there, and run `gitopsd check`", w.CheckDNS, false},
-		{reconcile.ReasonFirewall, api.SeverityCritical, "cannot install its firewall rules", "", w.CheckFirewall, false},
+		{nodes.ReasonFirewall, api.SeverityCritical, "cannot install its firewall rules", "", w.CheckFirewall, false},
 		{ReasonPort, api.SeverityWarning, "cannot publish a port", "", w.CheckPorts, false},
 		{ReasonListener, api.SeverityWarning, "cannot open a listener",
 			"free the port or restore the address there, or change the flag with `gitopsd install`", checkListeners, false},
@@ -143,7 +143,7 @@ func (c *checker) runChecks(ctx context.Context) map[string]state.Entry[state.Re
 		now := c.Now().Wall
 		since := cmp.Or(c.failingSince[name], now)
 		failing[name] = since
-		_, isStored := reconcile.NodeFaults.OnNode(c.node).Get(c.View(), name) // before a restart of the agent
+		_, isStored := nodes.NodeFaults.OnNode(c.node).Get(c.View(), name) // before a restart of the agent
 		if k.isCertain || isStored || now.Sub(since) >= grace {
 			faults[name] = state.Entry[state.Reason]{At: since, Value: state.Reason{ID: k.reason, Message: clip(err.Error())}}
 		}
@@ -168,7 +168,7 @@ func (c *checker) runChecks(ctx context.Context) map[string]state.Entry[state.Re
 // store updates the node's records, and reports whether they were already current. A changed cause is not stored,
 // because it may change in every round.
 func (c *checker) store(ctx context.Context, faults map[string]state.Entry[state.Reason]) bool {
-	v, records := c.View(), reconcile.NodeFaults.OnNode(c.node)
+	v, records := c.View(), nodes.NodeFaults.OnNode(c.node)
 	var items []state.Item
 	for _, name := range state.Keys(faults) {
 		if stored, _ := records.Get(v, name); stored.Version == 0 {
@@ -219,7 +219,7 @@ func (c *checker) notices(v *state.View) (notices []api.Notice) {
 // storedFaults returns the records of a node by name, with wall times.
 func storedFaults(v *state.View, node string) map[string]state.Entry[state.Reason] {
 	faults := map[string]state.Entry[state.Reason]{}
-	for name, fault := range reconcile.NodeFaults.OnNode(node).All(v) {
+	for name, fault := range nodes.NodeFaults.OnNode(node).All(v) {
 		fault.At = api.WallTime(v, fault.At)
 		faults[name] = fault
 	}

@@ -12,7 +12,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -24,7 +24,7 @@ type testLog struct {
 	isFull atomic.Bool
 }
 
-func (l *testLog) Now() reconcile.Now { return reconcile.Now{Log: time.Now(), Wall: time.Now()} }
+func (l *testLog) Now() plan.Now { return plan.Now{Log: time.Now(), Wall: time.Now()} }
 
 func (l *testLog) View() *state.View {
 	l.mu.Lock()

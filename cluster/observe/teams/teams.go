@@ -11,7 +11,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/cluster/control/vault"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/team"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -104,8 +104,8 @@ func clusterLoginsOf(v *state.View, user team.Scope, release *state.Release) (ou
 	for _, hash := range release.Services {
 		spec, _ := v.Specs.Get(hash)
 		for i := range spec.Value.Service.Containers {
-			registry := secrets.RegistryOf(spec.Value.Service.Containers[i].Image)
-			if _, scope, ok := secrets.FindLogin(v, registry, user); ok && scope == (team.Scope{}) {
+			registry := vault.RegistryOf(spec.Value.Service.Containers[i].Image)
+			if _, scope, ok := vault.FindLogin(v, registry, user); ok && scope == (team.Scope{}) {
 				out = append(out, registry)
 			}
 		}
@@ -141,7 +141,7 @@ func exceededLimits(v *state.View) (out []api.Notice) {
 	if len(teams.Value.Sources) == 0 {
 		return nil
 	}
-	nodes := reconcile.TeamNodes(v)
+	nodes := nodes.TeamNodes(v)
 	for source := range v.Sources.All() {
 		limits := teams.Value.Of(source)
 		if source != team.Of(source) || limits.Quota == (manifest.Quota{}) {

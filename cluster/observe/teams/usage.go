@@ -10,7 +10,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control/peer"
 	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
 	"github.com/gitopsd/gitopsd/cluster/worker"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/team"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -223,7 +223,7 @@ func summarize(v *state.View, sees func(string) bool, m measurements) api.UsageR
 		}
 	}
 	out := api.UsageReport{Sources: []api.SourceUsage{}, Prices: teams.Value.Prices, Errors: errs}
-	nodes := reconcile.TeamNodes(v)
+	nodes := nodes.TeamNodes(v)
 	for _, name := range state.Keys(sources) {
 		s, limits := sources[name], teams.Value.Of(name)
 		if !isPartial[name] && limits.Quota != (manifest.Quota{}) {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/team"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // This file chooses among the logins for a registry.
@@ -235,7 +236,7 @@ func (l login) renewalFlags() (flags string) {
 		return " --username USER"
 	}
 	if l.user != "" {
-		flags += " --username " + state.ShellWord(l.user)
+		flags += " --username " + manifest.ShellWord(l.user)
 	}
 	return flags + l.scope.Flags()
 }

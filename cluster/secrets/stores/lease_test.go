@@ -21,7 +21,9 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control/vault"
 	"github.com/gitopsd/gitopsd/cluster/store/seal"
 	"github.com/gitopsd/gitopsd/fixtures/conform/reader"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/accept"
+	"github.com/gitopsd/gitopsd/reconcile/operate"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/compose"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -75,7 +77,7 @@ func newLeaseWorld(t *testing.T, format int) *leaseWorld {
 		state.Set("shop", state.Source{Name: "shop", Yes: true})))
 	log := slog.New(slog.DiscardHandler)
 	w.service = &service{Host: feature.Host{
-		State: w, ID: "a", Logger: log, Secrets: secrets.New(w, secrets.Config{ID: "a", Key: key, Logger: log}),
+		State: w, ID: "a", Logger: log, Secrets: vault.New(w, vault.Config{ID: "a", Key: key, Logger: log}),
 	}}
 	w.must(w.service.Secrets.EnsureHashKey(t.Context(), w))
 	_, err = w.service.set(t.Context(), w.request(), api.StoreSpec{StoreSettings: api.StoreSettings{
@@ -129,12 +131,12 @@ func (w *leaseWorld) deploy(version, path string) string {
 	b.Revision = manifest.Revision{Commit: manifest.Hash(version)[:40]}
 	b, err = w.service.Secrets.SealBundle(ctx, w, "shop", b)
 	w.must(err)
-	w.propose(reconcile.Accept(w.View(), reconcile.Intake{Source: "shop", Bundle: b, Relation: reconcile.RelationForward}))
+	w.propose(accept.Revision(w.View(), accept.Intake{Source: "shop", Bundle: b, Relation: accept.RelationForward}))
 	st, _ := w.View().Stacks.Get("shop")
 	return st.Value.Applied.Release
 }
 
-func (w *leaseWorld) propose(p reconcile.Plan) {
+func (w *leaseWorld) propose(p plan.Plan) {
 	_, err := w.Propose(w.t.Context(), state.Command{Items: p.Items})
 	w.must(err)
 }
@@ -250,7 +252,7 @@ func TestEarlierReleaseKeepsItsPath(t *testing.T) {
 		t.Errorf("revoked %v, want all but the new path's current lease", w.revoked)
 	}
 	st, _ := w.View().Stacks.Get("shop")
-	reconcile.RollBackStack(w.View(), &st.Value, state.Applied{Release: old}, "by hand", time.Now())
+	operate.RollBackStack(w.View(), &st.Value, state.Applied{Release: old}, "by hand", time.Now())
 	w.must(commit(t.Context(), w, state.Set("shop", st.Value)))
 	w.step()
 	w.expectValues(old, 5)
@@ -314,7 +316,7 @@ func TestUpgradeAddsNoTypes(t *testing.T) {
 		_, err := w.service.Supply(t.Context(), w, "shop", []manifest.StoreRead{read}, true)
 		w.must(err)
 		w.rotate()
-		listing, _ := listings.Get(w.View(), secrets.StoreValuesName("shop", read))
+		listing, _ := listings.Get(w.View(), vault.StoreValuesName("shop", read))
 		return listing.Value.Variables[0].JSON
 	}
 	before := isTyped("db/flags")
@@ -338,7 +340,7 @@ func TestFailingStoreIsRetriedWithBackoff(t *testing.T) {
 		for range times {
 			clear(w.keeper.due)
 			w.step()
-			delay := time.Until(w.keeper.due[secrets.StoreValuesName("shop", reads[1])])
+			delay := time.Until(w.keeper.due[vault.StoreValuesName("shop", reads[1])])
 			delays = append(delays, delay.Round(30*time.Second))
 		}
 		return delays
@@ -387,7 +389,7 @@ func TestOnlyASyncRereadsAFailingPath(t *testing.T) {
 		w.must(err)
 		return len(unread) == 0
 	}
-	if poll := secrets.DuringPoll(t.Context()); isRead(poll, true) || isRead(poll, false) || !isRead(t.Context(), false) {
+	if poll := vault.DuringPoll(t.Context()); isRead(poll, true) || isRead(poll, false) || !isRead(t.Context(), false) {
 		t.Error("want a poll to leave the path alone, and a sync to read it")
 	}
 }

@@ -6,8 +6,9 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/builds"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 )
 
 // pendingNotice reports values that are newer than the release of a stack that is not being updated.
@@ -69,16 +70,16 @@ func runningSince(st *state.Stack) time.Time {
 
 // holdOf names the state that keeps a stack from taking new values, or is empty.
 func holdOf(v *state.View, st *state.Stack) string {
-	switch status, _ := reconcile.StatusOf(v, st.Name); {
-	case status.Sync == reconcile.Blocked || status.Sync == reconcile.Failed:
-		return string(status.Sync)
-	case status.Outcome.Kind == state.RolledBack || status.Outcome.Kind == state.Stalled:
-		return string(status.Outcome.Kind)
-	case status.Suspended:
+	switch stackStatus, _ := status.OfStack(v, st.Name); {
+	case stackStatus.Sync == status.Blocked || stackStatus.Sync == status.Failed:
+		return string(stackStatus.Sync)
+	case stackStatus.Outcome.Kind == state.RolledBack || stackStatus.Outcome.Kind == state.Stalled:
+		return string(stackStatus.Outcome.Kind)
+	case stackStatus.Suspended:
 		return "suspended"
 	case st.Pinned != nil:
 		return "pinned"
-	case st.Waits != nil && !reconcile.IsBuilding(st):
+	case st.Waits != nil && !builds.IsBuilding(st):
 		return "waiting for a sync window"
 	}
 	return ""

@@ -18,7 +18,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/cluster/control/vault"
 	"github.com/gitopsd/gitopsd/cluster/store/seal"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -41,7 +41,7 @@ func (w *world) View() *state.View {
 	return w.state.View()
 }
 
-func (*world) Now() reconcile.Now { return reconcile.Now{Log: time.Now(), Wall: time.Now()} }
+func (*world) Now() plan.Now { return plan.Now{Log: time.Now(), Wall: time.Now()} }
 
 func (w *world) Propose(_ context.Context, cmd state.Command) (state.Result, error) {
 	w.mu.Lock()
@@ -75,7 +75,7 @@ func newWorld(t *testing.T) *world {
 	w.must(commit(t.Context(), w, state.Set("a", state.Node{Name: "a", Role: state.RoleServer, SealKey: key.Public()})))
 	log := slog.New(slog.DiscardHandler)
 	w.service = &service{Host: feature.Host{
-		State: w, ID: "a", Logger: log, Secrets: secrets.New(w, secrets.Config{ID: "a", Key: key, Logger: log}),
+		State: w, ID: "a", Logger: log, Secrets: vault.New(w, vault.Config{ID: "a", Key: key, Logger: log}),
 	}}
 	_, err = w.service.set(t.Context(), w.request(), api.StoreSpec{StoreSettings: api.StoreSettings{
 		Name: "own", Kind: api.StoreHTTP, URL: server.URL, Refresh: manifest.Duration(time.Hour),
@@ -96,7 +96,7 @@ func (w *world) refresh(body, want string, drop ...string) error {
 	w.body.Store(body)
 	_, err := w.service.refresh(w.t.Context(), w.request(), api.StoreRequest{Name: "own", DropKeys: drop})
 	var set manifest.VariableSet
-	w.must(w.service.Secrets.OpenJSON(secrets.StoreValuesName("shop", mail), &set))
+	w.must(w.service.Secrets.OpenJSON(vault.StoreValuesName("shop", mail), &set))
 	if len(set.Variables) != 1 || set.Variables[0].Name+"="+set.Variables[0].Value != want {
 		w.t.Errorf("after %s: got %v, want %s", body, set.Variables, want)
 	}

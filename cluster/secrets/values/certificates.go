@@ -50,7 +50,7 @@ func (w *certificateWatch) notices(v *state.View) (out []api.Notice) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	next := map[string]cachedCertificates{}
-	for _, stack := range secrets.RememberedStacks(v) {
+	for _, stack := range vault.RememberedStacks(v) {
 		if e := v.Stacks.Ref(stack); e == nil || e.Value.Applied == nil {
 			continue
 		}

@@ -11,7 +11,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/cluster/control/vault"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -25,7 +25,7 @@ const maxEdits = 100
 type previousValues map[string]*manifest.Variable
 
 func previousName(scope manifest.VariableScope) string {
-	return ".previous" + secrets.VariablesName(scope)
+	return ".previous" + vault.VariablesName(scope)
 }
 
 func (s store) previous(e *edit) (previousValues, error) {
@@ -51,7 +51,7 @@ func (e *edit) isUnproven(name string) bool {
 		if !e.appliesTo(&entry.Value) || entry.Value.Applied == nil {
 			continue
 		}
-		o := reconcile.Deployments(entry.Value)[0]
+		o := deployment.All(entry.Value)[0]
 		if o.Kind != state.Deployed && o.Trigger.Kind == state.TriggerVariable && slices.Contains(o.Trigger.List(), name) {
 			return true
 		}

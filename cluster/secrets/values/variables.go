@@ -84,7 +84,7 @@ func (s store) open(scope manifest.VariableScope) (*edit, error) {
 		return nil, api.Conflictf("an older gitopsd in the cluster does not support variables of a node; upgrade all nodes")
 	}
 	var set manifest.VariableSet
-	stored, exists := v.Secrets.Get(secrets.VariablesName(scope))
+	stored, exists := v.Secrets.Get(vault.VariablesName(scope))
 	if exists {
 		if err := s.Secrets.Decode(stored.Value, &set); err != nil {
 			return nil, err
@@ -147,7 +147,7 @@ func (s store) remove(ctx context.Context, r feature.Request, removal api.Variab
 		}
 		delete(e.variables, name)
 	}
-	message, name := "removed "+e.describe(names), secrets.VariablesName(e.scope)
+	message, name := "removed "+e.describe(names), vault.VariablesName(e.scope)
 	if len(e.variables) > 0 {
 		return s.save(ctx, r, e, message)
 	}
@@ -175,7 +175,7 @@ func (s store) save(ctx context.Context, r feature.Request, e *edit, message str
 		return api.Result{}, api.Invalidf("the variables exceed the limit of %s for one stack, source or env_file; "+
 			"store large values with `gitopsctl secret set`", manifest.Bytes(manifest.MaxSecret))
 	}
-	sealed, err := s.Secrets.SealJSON(secrets.VariablesName(e.scope), set)
+	sealed, err := s.Secrets.SealJSON(vault.VariablesName(e.scope), set)
 	if err != nil {
 		return api.Result{}, err
 	}
@@ -249,7 +249,7 @@ func (s store) list(_ context.Context, reader api.Reader, q api.ValuesQuery) (ap
 			out.Sets = append(out.Sets, set)
 		}
 	}
-	out.Deployed = slices.DeleteFunc(secrets.DeployedStacks(v, q.Source), func(d manifest.DeployedStack) bool {
+	out.Deployed = slices.DeleteFunc(vault.DeployedStacks(v, q.Source), func(d manifest.DeployedStack) bool {
 		return !reader.Sees(d.Name)
 	})
 	return out, nil

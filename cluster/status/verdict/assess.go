@@ -5,19 +5,20 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/internal/clip"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 )
 
 // Evidence is everything that concerns are derived from. Its times are wall times.
 type Evidence struct {
 	Now        time.Time
-	Stacks     []reconcile.StackStatus
+	Stacks     []status.StackStatus
 	Sources    []Source
 	Nodes      []state.Node
 	Conditions []state.Reason // outages of the whole cluster
 	Notices    []Notice
-	Network    []reconcile.NetworkNotice
+	Network    []status.NetworkNotice
 }
 
 // maxMessage limits a message, in bytes. Messages quote programs, registries and other nodes.
@@ -26,7 +27,7 @@ const maxMessage = 2000
 // Concerns returns everything that is not as it should be, most serious first.
 func Concerns(e Evidence) []Concern {
 	all := clusterConcerns(e)
-	stacks := make(map[string]*reconcile.StackStatus, len(e.Stacks))
+	stacks := make(map[string]*status.StackStatus, len(e.Stacks))
 	for i := range e.Stacks {
 		stacks[e.Stacks[i].Name] = &e.Stacks[i]
 		all = append(all, withAwaitedImage(&e.Stacks[i], stackConcerns(&e.Stacks[i], e.Sources))...)
@@ -47,8 +48,8 @@ func Concerns(e Evidence) []Concern {
 		c.limitPreview(SeverityError) // a broken preview is no outage
 		if _, advice := c.splitMessage(); c.Action == "" && advice == "" && c.Reason != "" && c.Severity != SeverityInfo {
 			c.Action = "see `gitopsctl explain " + c.Reason + "`"
-			if c.Kind == ConcernService && c.is(state.ClassCrash) {
-				c.Action = state.TraitsOf(c.Reason).Next(c.Subject)
+			if c.Kind == ConcernService && c.is(catalog.ClassCrash) {
+				c.Action = catalog.Lookup(c.Reason).Next(c.Subject)
 			}
 		}
 		*c = c.Described()

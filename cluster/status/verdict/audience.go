@@ -3,8 +3,8 @@ package verdict
 import (
 	"slices"
 
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 )
 
 // Audience is a reader of concerns.
@@ -28,7 +28,7 @@ func IsNotice(c Concern) bool { return c.Kind == ConcernFeature || c.named != ni
 
 // Select returns the concerns that the reader may see. If it is scoped or has asked for one stack, only those that
 // affect the listed stacks remain.
-func (a Audience) Select(all []Concern, listed []reconcile.StackStatus) []Concern {
+func (a Audience) Select(all []Concern, listed []status.StackStatus) []Concern {
 	if !a.IsScoped && !a.IsOneStack {
 		all = slices.DeleteFunc(slices.Clone(all), func(c Concern) bool { return c.Inherited })
 		attributeCauses(all)

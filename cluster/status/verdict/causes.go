@@ -5,9 +5,12 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
+	"github.com/gitopsd/gitopsd/reconcile/nodes"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 )
 
 // This file finds the concerns that only follow from another one, so that people are told each cause once.
@@ -23,22 +26,22 @@ func (c Concern) service() string {
 	return name
 }
 
-func (c Concern) is(class state.ReasonClass) bool { return state.TraitsOf(c.Reason).Is(class) }
+func (c Concern) is(class catalog.Class) bool { return catalog.Lookup(c.Reason).Is(class) }
 
 // IsWaiting reports whether a concern is about tasks that wait for a node or are starting, and have not failed.
-func (c Concern) IsWaiting() bool { return c.Stack != "" && c.is(state.ClassWaiting) }
+func (c Concern) IsWaiting() bool { return c.Stack != "" && c.is(catalog.ClassWaiting) }
 
 // MayLackDependency reports whether a concern is about tasks that fail as programs do without their database.
 func (c Concern) MayLackDependency() bool {
-	return c.Kind == ConcernService && c.is(state.ClassSymptom)
+	return c.Kind == ConcernService && c.is(catalog.ClassSymptom)
 }
 
 // takesTasksDown reports whether a concern is about a node that runs nothing, as far as the cluster knows.
-func (c Concern) takesTasksDown() bool { return c.Kind == ConcernNode && c.is(state.ClassNodeDown) }
+func (c Concern) takesTasksDown() bool { return c.Kind == ConcernNode && c.is(catalog.ClassNodeDown) }
 
 // isUnreachableNode reports whether a concern is about a node that is either off or cut off.
 func (c Concern) isUnreachableNode() bool {
-	return c.Kind == ConcernNode && (c.Reason == reconcile.ReasonGone || c.Reason == reconcile.ReasonHeld)
+	return c.Kind == ConcernNode && (c.Reason == nodes.ReasonGone || c.Reason == nodes.ReasonHeld)
 }
 
 func (c Concern) isRepository() bool { return c.Repository != "" && c.Stack == "" }
@@ -50,7 +53,7 @@ func (c Concern) canCause() bool {
 }
 
 // traceCauses records what each concern directly follows from.
-func traceCauses(all []Concern, statuses map[string]*reconcile.StackStatus) {
+func traceCauses(all []Concern, statuses map[string]*status.StackStatus) {
 	var lostNodes []string
 	isCutOff := map[string]bool{}
 	ofStack := map[string][]*Concern{} // those that can be causes
@@ -82,7 +85,7 @@ func traceCauses(all []Concern, statuses map[string]*reconcile.StackStatus) {
 }
 
 // lostNodeOf returns the lost node that a concern waits for, or "".
-func lostNodeOf(c *Concern, s *reconcile.StackStatus, lost []string) string {
+func lostNodeOf(c *Concern, s *status.StackStatus, lost []string) string {
 	if len(lost) == 0 || !c.IsWaiting() {
 		return ""
 	}
@@ -98,14 +101,14 @@ func lostNodeOf(c *Concern, s *reconcile.StackStatus, lost []string) string {
 			}
 		}
 	}
-	if len(lost) == 1 && (c.Reason == rollout.ReasonAway || c.Reason == reconcile.ReasonNodeGone) { // no task is left
+	if len(lost) == 1 && (c.Reason == rollout.ReasonAway || c.Reason == plan.ReasonNodeGone) { // no task is left
 		return lost[0]
 	}
 	return ""
 }
 
 // failedProxyOf returns the proxy through which the site of a concern fails, if that service is down itself, or else "".
-func failedProxyOf(c *Concern, s *reconcile.StackStatus, ofStack map[string][]*Concern) string {
+func failedProxyOf(c *Concern, s *status.StackStatus, ofStack map[string][]*Concern) string {
 	if c.site == "" || c.isOwnStall(s) {
 		return ""
 	}
@@ -123,7 +126,7 @@ func failedProxyOf(c *Concern, s *reconcile.StackStatus, ofStack map[string][]*C
 }
 
 // isOwnStall reports whether the deployment of a stack has stalled for a concern.
-func (c *Concern) isOwnStall(s *reconcile.StackStatus) bool {
+func (c *Concern) isOwnStall(s *status.StackStatus) bool {
 	if c.outage != nil {
 		return isStalledForOutage(c.outage)
 	}
@@ -131,7 +134,7 @@ func (c *Concern) isOwnStall(s *reconcile.StackStatus) bool {
 }
 
 // neededBySites returns the services of a stack that one depends on, or names in its settings.
-func neededBySites(s *reconcile.StackStatus, service string) []string {
+func neededBySites(s *status.StackStatus, service string) []string {
 	needed := slices.Clone(findService(s, service).DependsOn)
 	for i := range s.Sites {
 		if s.Sites[i].Service == service {
@@ -142,7 +145,7 @@ func neededBySites(s *reconcile.StackStatus, service string) []string {
 }
 
 // dependencyOf returns the subject of the service or stack that a concern waits for, or "".
-func dependencyOf(c *Concern, s *reconcile.StackStatus, ofStack map[string][]*Concern) string {
+func dependencyOf(c *Concern, s *status.StackStatus, ofStack map[string][]*Concern) string {
 	find := func(stack string, matches func(*Concern) bool) string {
 		for _, o := range ofStack[stack] {
 			if o != c && matches(o) {
@@ -156,7 +159,7 @@ func dependencyOf(c *Concern, s *reconcile.StackStatus, ofStack map[string][]*Co
 			return c.Reason == reasonNoTasks && o.Kind == ConcernService && (o.Subject == c.Subject || c.Subject == s.Name)
 		})
 	}
-	if c.Reason == reconcile.ReasonRouteErrors && !c.isOwnStall(s) {
+	if c.Reason == plan.ReasonRouteErrors && !c.isOwnStall(s) {
 		needed := neededBySites(s, c.service())
 		return find(s.Name, func(o *Concern) bool {
 			return o.Kind == ConcernService && o.Severity == SeverityCritical && slices.Contains(needed, o.service())
@@ -215,7 +218,7 @@ func attributeCauses(all []Concern) {
 // services say more: where their data is, and how to go on without the node.
 func WithoutAwaitedNodes(all []Concern) []Concern {
 	return slices.DeleteFunc(slices.Clone(all), func(node Concern) bool {
-		return node.Reason == reconcile.ReasonGone && slices.ContainsFunc(all, func(c Concern) bool {
+		return node.Reason == nodes.ReasonGone && slices.ContainsFunc(all, func(c Concern) bool {
 			return c.CausedBy == node.Subject && c.Reason == rollout.ReasonAway
 		})
 	})

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 )
 
 // ReasonSiteCertificate is given for a certificate that no longer matches its site, has expired, or is about to.
@@ -22,7 +22,7 @@ var certificateHeadlines = map[state.CertificateStatus]string{
 
 // certificateConcerns returns one concern for each service that presents bad certificates. If the stack of a proxy is
 // not among the stacks, its sites get the concern.
-func certificateConcerns(stacks map[string]*reconcile.StackStatus) (all []Concern) {
+func certificateConcerns(stacks map[string]*status.StackStatus) (all []Concern) {
 	bad := map[string][]state.Site{}
 	for _, stack := range state.Keys(stacks) {
 		for _, site := range stacks[stack].Sites {

@@ -7,8 +7,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
+	"github.com/gitopsd/gitopsd/reconcile/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -38,11 +40,11 @@ func clusterConcerns(e Evidence) []Concern {
 	return all
 }
 
-func networkConcerns(notices []reconcile.NetworkNotice) (all []Concern) {
+func networkConcerns(notices []status.NetworkNotice) (all []Concern) {
 	for _, n := range notices {
 		c := newConcern(ConcernCluster, "cluster", SeverityWarning, n.Reason)
 		c.named = n.Stacks
-		if c.Reason == reconcile.ReasonBalancingDisabled {
+		if c.Reason == status.ReasonBalancingDisabled {
 			c.Severity = SeverityInfo
 		}
 		all = append(all, c)
@@ -56,11 +58,11 @@ func nodeConcerns(n *state.Node, e Evidence) []Concern {
 	case n.Joining():
 		return nil
 	case n.Gone != nil:
-		c.Reason, c.Since, c.Action = reconcile.ReasonGone, n.Gone.Since, "check the machine, its agent and its network"
+		c.Reason, c.Since, c.Action = nodes.ReasonGone, n.Gone.Since, "check the machine, its agent and its network"
 		c.Message = fmt.Sprintf("%s has been unreachable for %s", c.Subject, max(0, e.Now.Sub(c.Since)).Round(time.Second))
 		c.Title = c.Subject + " is unreachable"
 		if n.Gone.Held {
-			c.Reason = reconcile.ReasonHeld
+			c.Reason = nodes.ReasonHeld
 			c.Action = "if it is down, run `gitopsctl node confirm-gone " + n.Name + "` to replace its tasks"
 		}
 		if n.Availability == state.Drained { // planned maintenance
@@ -69,14 +71,14 @@ func nodeConcerns(n *state.Node, e Evidence) []Concern {
 	case n.Stuck != "" && !n.Unheard:
 		c.Reason, c.Severity = ReasonNodeStuck, SeverityCritical
 		if n.StuckBy() == state.CauseRuntime {
-			c.Reason = reconcile.ReasonRuntime
+			c.Reason = nodes.ReasonRuntime
 		}
 		namesCause := func(o Notice) bool { return o.Node == n.Name && (o.ID == c.Reason || o.ID == ReasonDiskFull) }
 		if slices.ContainsFunc(e.Notices, namesCause) {
 			return nil
 		}
 		c.Title = c.Subject + " is stuck"
-		c.quote(c.Title+": ", reconcile.StuckReason(n.Stuck))
+		c.quote(c.Title+": ", nodes.StuckReason(n.Stuck))
 	default:
 		return nil
 	}
@@ -115,7 +117,7 @@ func unjoinedNodeConcerns(e Evidence) (out []Concern) {
 
 // revisionWaits returns why the whole revision waits. The holds of single stacks are concerns of those stacks.
 func (s Source) revisionWaits() []state.Reason {
-	if len(s.Waiting) > 0 && s.Waiting[0].Is(state.ClassHold) {
+	if len(s.Waiting) > 0 && s.Waiting[0].Is(catalog.ClassHold) {
 		return nil
 	}
 	return s.Waiting
@@ -125,7 +127,7 @@ func sourceConcerns(s Source) (out []Concern) {
 	add := func(severity Severity, why state.Reason) {
 		c := newConcern(ConcernSource, "source "+s.Name, severity, why)
 		c.Source, c.Message = s.Name, c.Subject+": "+why.Message
-		c.Action = state.TraitsOf(why.ID).Next(s.Name)
+		c.Action = catalog.Lookup(why.ID).Next(s.Name)
 		out = append(out, c)
 	}
 	if s.Trouble != nil {

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -108,7 +108,7 @@ type Concern struct {
 	users            []string // see [Notice.Users]
 	follows          string   // the subject of its direct cause
 
-	outage *reconcile.StackStatus // its stack, with the failure of site as Down
+	outage *status.StackStatus // its stack, with the failure of site as Down
 }
 
 // Sentence returns the message followed by the action.

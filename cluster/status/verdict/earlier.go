@@ -3,14 +3,14 @@ package verdict
 import (
 	"time"
 
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // HadFailedBefore reports whether the stack had failed, was down or had a canary before a commit began to change other
 // stacks, so that it does not count against that commit. began is zero for a commit that changes no stack, which may have
 // been meant as the fix.
-func (v Verdict) HadFailedBefore(s *reconcile.StackStatus, commit manifest.Revision, began time.Time) bool {
+func (v Verdict) HadFailedBefore(s *status.StackStatus, commit manifest.Revision, began time.Time) bool {
 	switch {
 	case began.IsZero(), s.Outcome.Revision == commit:
 		return false
@@ -29,7 +29,7 @@ func (v Verdict) HadFailedBefore(s *reconcile.StackStatus, commit manifest.Revis
 }
 
 // isOnlyOff reports whether the machine of a listed stack is off, and no change of a revision waits for it.
-func isOnlyOff(s *reconcile.StackStatus, of manifest.Revision) bool {
-	isUnchanged := s.Sync == reconcile.Synced || s.ChangedAt != "" && s.ChangedAt != of.Commit
+func isOnlyOff(s *status.StackStatus, of manifest.Revision) bool {
+	isUnchanged := s.Sync == status.Synced || s.ChangedAt != "" && s.ChangedAt != of.Commit
 	return s.AbsentNode != "" && s.AbsentNode == s.Node && !s.Undecided && isUnchanged
 }

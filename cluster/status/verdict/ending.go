@@ -4,11 +4,16 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/builds"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/nodes"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/routes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -19,7 +24,7 @@ type facts struct {
 	state.Stack
 	view    *state.View
 	source  *state.Source
-	status  *reconcile.StackStatus
+	status  *status.StackStatus
 	awaited string       // the release whose result is wanted
 	first   state.Reason // of the status
 }
@@ -30,7 +35,7 @@ var endRules = []struct {
 	applies func(*facts) bool
 	result  func(*facts, *Progress)
 }{
-	{"removal broke a site", func(f *facts) bool { return f.Removing && f.first.ID == reconcile.ReasonRouteErrors }, endAs(EndStalled)},
+	{"removal broke a site", func(f *facts) bool { return f.Removing && f.first.ID == plan.ReasonRouteErrors }, endAs(EndStalled)},
 	{"being removed", func(f *facts) bool { return f.Removing }, nil},
 	{"returning after its successor failed", (*facts).isReturning, nil},
 	{"source held", func(f *facts) bool { return SourceHold(f.source.Waiting, f.source.Trouble).End != "" }, (*facts).endWithSource},
@@ -47,15 +52,15 @@ var endRules = []struct {
 }
 
 // ProgressToward returns how far a stack is with a revision, whose release for it was awaited.
-func ProgressToward(v *state.View, status *reconcile.StackStatus, revision manifest.Revision, awaited string) Progress {
+func ProgressToward(v *state.View, status *status.StackStatus, revision manifest.Revision, awaited string) Progress {
 	p := Progress{Stack: status.Name, Revision: revision, Services: len(status.Services)}
 	e, exists := v.Stacks.Get(status.Name)
 	if !exists {
-		p.End, p.Reason = EndRemoved, state.Reason{ID: reconcile.ReasonPruned, Message: "the stack was removed"}
+		p.End, p.Reason = EndRemoved, state.Reason{ID: plan.ReasonPruned, Message: "the stack was removed"}
 		return p
 	}
 	for _, svc := range status.Services {
-		if svc.Reason.ID != reconcile.ReasonPruned { // otherwise it is not part of the revision
+		if svc.Reason.ID != plan.ReasonPruned { // otherwise it is not part of the revision
 			p.Desired, p.Updated, p.Ready = p.Desired+svc.Desired, p.Updated+svc.Updated, p.Ready+svc.Ready
 		}
 	}
@@ -76,7 +81,7 @@ func ProgressToward(v *state.View, status *reconcile.StackStatus, revision manif
 }
 
 // CurrentProgress returns how far a stack is with the newest revision of its source.
-func CurrentProgress(v *state.View, status *reconcile.StackStatus) Progress {
+func CurrentProgress(v *state.View, status *status.StackStatus) Progress {
 	e, _ := v.Stacks.Get(status.Name)
 	src, _ := v.Sources.Get(e.Value.Source)
 	return ProgressToward(v, status, src.Value.Seen, AwaitedRelease(&e.Value))
@@ -84,7 +89,7 @@ func CurrentProgress(v *state.View, status *reconcile.StackStatus) Progress {
 
 // AwaitedRelease returns the release whose result is that of the stack's newest change, or "".
 func AwaitedRelease(s *state.Stack) string {
-	isHeld := IsPinned(s) || s.Suspended != nil || s.Waits != nil && !reconcile.IsBuilding(s)
+	isHeld := IsPinned(s) || s.Suspended != nil || s.Waits != nil && !builds.IsBuilding(s)
 	switch {
 	case s.Wanted.Decision == state.DecisionAccepted && !isHeld && !s.Removing:
 		return s.Wanted.Release // a stack with sync windows applies it shortly after acceptance
@@ -95,14 +100,14 @@ func AwaitedRelease(s *state.Stack) string {
 }
 
 // IsPinned reports whether a user has rolled the stack back.
-func IsPinned(s *state.Stack) bool { return s.Pinned != nil && !reconcile.WentBack(*s) }
+func IsPinned(s *state.Stack) bool { return s.Pinned != nil && !deployment.WentBack(*s) }
 
 // SourceHold returns the ending of a revision that its source does not accept as a whole. It is empty for any other.
 func SourceHold(waiting []state.Reason, trouble *state.Reason) Progress {
 	switch {
 	case len(waiting) > 0:
 		return Progress{End: EndBlocked, Reason: waiting[0]}
-	case trouble != nil && trouble.ID == reconcile.ReasonRender:
+	case trouble != nil && trouble.ID == plan.ReasonRender:
 		return Progress{End: EndFailed, Reason: *trouble}
 	}
 	return Progress{}
@@ -110,7 +115,7 @@ func SourceHold(waiting []state.Reason, trouble *state.Reason) Progress {
 
 func endAs(end Ending) func(*facts, *Progress) { return func(_ *facts, p *Progress) { p.End = end } }
 
-func (f *facts) wentBack() bool { return reconcile.WentBack(f.Stack) }
+func (f *facts) wentBack() bool { return deployment.WentBack(f.Stack) }
 
 // isApplied reports whether the stack has the wanted release. One that a user rolls back is Pinned once that has ended.
 func (f *facts) isApplied() bool {
@@ -118,7 +123,7 @@ func (f *facts) isApplied() bool {
 }
 
 func (f *facts) isReturning() bool {
-	isStarting := func(svc reconcile.ServiceStatus) bool { return svc.Step == state.StepUpdating }
+	isStarting := func(svc status.ServiceStatus) bool { return svc.Step == state.StepUpdating }
 	return f.status.StoppedBy != "" && f.Wanted.Removal() && slices.ContainsFunc(f.status.Services, isStarting)
 }
 
@@ -128,8 +133,8 @@ func (f *facts) isSuperseded() bool {
 
 // awaitsOtherStack reports whether the result rests on a failing site, while a stack on its networks is being deployed.
 func (f *facts) awaitsOtherStack() bool {
-	isStalled := f.Outcome.Kind == state.Stalled && f.Outcome.Reason.ID == reconcile.ReasonRouteErrors
-	isFailing := f.Outcome.Kind == state.Deployed && f.status.Down.ID == reconcile.ReasonRouteErrors
+	isStalled := f.Outcome.Kind == state.Stalled && f.Outcome.Reason.ID == plan.ReasonRouteErrors
+	isFailing := f.Outcome.Kind == state.Deployed && f.status.Down.ID == plan.ReasonRouteErrors
 	if !isStalled && !isFailing || !f.isApplied() && !f.wentBack() {
 		return false
 	}
@@ -155,8 +160,8 @@ func (f *facts) endWithSource(p *Progress) {
 // endSuperseded finds the outcome of the awaited release after a newer one has replaced it.
 func (f *facts) endSuperseded(p *Progress) {
 	p.End = EndSuperseded
-	p.Reason = state.Reason{ID: reconcile.ReasonRevision, Message: f.Outcome.Change() + " arrived before the rollout finished"}
-	all := reconcile.Deployments(f.Stack)
+	p.Reason = state.Reason{ID: plan.ReasonRevision, Message: f.Outcome.Change() + " arrived before the rollout finished"}
+	all := deployment.All(f.Stack)
 	if at := slices.IndexFunc(all, func(o state.Outcome) bool { return o.Release == f.awaited }); at >= 0 {
 		p.Reason = state.Reason{}
 		p.endWith(all[at])
@@ -178,10 +183,10 @@ func (f *facts) endHeld(p *Progress) {
 		p.End, p.Reason = EndPinned, *f.Pinned
 	case f.Suspended != nil:
 		p.End, p.Reason = EndSuspended, *f.Suspended
-	case f.Waits != nil && !reconcile.IsBuilding(&f.Stack):
+	case f.Waits != nil && !builds.IsBuilding(&f.Stack):
 		p.End, p.Reason = EndBlocked, *f.Waits
 	case f.status.Suspended:
-		p.End, p.Reason = EndSuspended, state.Reason{ID: reconcile.ReasonSuspended, Message: "gitops.yaml sets suspend: true"}
+		p.End, p.Reason = EndSuspended, state.Reason{ID: plan.ReasonSuspended, Message: "gitops.yaml sets suspend: true"}
 	}
 }
 
@@ -197,7 +202,7 @@ func (f *facts) endWithOutcome(p *Progress) {
 	if p.End == EndDeployed {
 		p.LeftOut = describeLeftOut(f.status)
 	}
-	hasFailed := p.End == EndRolledBack || p.End == EndStalled && !o.Reason.Is(state.ClassWaiting)
+	hasFailed := p.End == EndRolledBack || p.End == EndStalled && !o.Reason.Is(catalog.ClassWaiting)
 	if failed, found := findFailure(f.status, o.Reason.Cause.Service); found && hasFailed {
 		p.Update = failed.String()
 		p.Commit = failed.commit()
@@ -211,20 +216,20 @@ func (f *facts) endWithOutcome(p *Progress) {
 // countRollout counts the tasks of the applied release. A step of a canary ends the wait for it.
 func (f *facts) countRollout(p *Progress) {
 	p.Desired, p.Updated = 0, 0
-	if p.Reason.ID == reconcile.ReasonPruned || findService(f.status, p.Reason.Cause.Service).IsUndoneEarlier {
+	if p.Reason.ID == plan.ReasonPruned || findService(f.status, p.Reason.Cause.Service).IsUndoneEarlier {
 		p.Reason = state.Reason{} // it is not about this rollout
 	}
-	p.IsWatched = slices.ContainsFunc(f.status.Services, func(svc reconcile.ServiceStatus) bool { return svc.Step == state.StepMonitoring })
+	p.IsWatched = slices.ContainsFunc(f.status.Services, func(svc status.ServiceStatus) bool { return svc.Step == state.StepMonitoring })
 	for _, svc := range f.status.Services {
 		desired, updated, begun := releaseTaskCounts(f.view, f.Stack, svc)
 		isUp := svc.Step == state.StepDone || svc.Step == state.StepMonitoring && svc.Ready >= desired && servesTarget(f.view, svc)
-		p.IsWatched = p.IsWatched && (begun && isUp || svc.Reason.ID == reconcile.ReasonPruned)
+		p.IsWatched = p.IsWatched && (begun && isUp || svc.Reason.ID == plan.ReasonPruned)
 		p.Desired, p.Updated = p.Desired+desired, p.Updated+updated
 		why := svc.Reason
-		if svc.Autoscale != nil && why.ID == reconcile.ReasonNoPlace && svc.Ready > 0 && svc.Updated > 0 {
+		if svc.Autoscale != nil && why.ID == plan.ReasonNoPlace && svc.Ready > 0 && svc.Updated > 0 {
 			why = svc.Canary // slots without room do not hide the step
 		}
-		if begun && why.Is(state.ClassStep) { // otherwise an older revision's rollout is waiting, and this one ends it
+		if begun && why.Is(catalog.ClassStep) { // otherwise an older revision's rollout is waiting, and this one ends it
 			p.End, p.Reason = EndBlocked, why
 			p.Label = cmp.Or(LabelOf(f.status), LabelOfStep(why))
 		}
@@ -234,7 +239,7 @@ func (f *facts) countRollout(p *Progress) {
 
 // servesTarget reports whether the node of each task has applied its spec, as by a reload, and sees it listen on the ports
 // that are published or routed to it.
-func servesTarget(v *state.View, svc reconcile.ServiceStatus) bool {
+func servesTarget(v *state.View, svc status.ServiceStatus) bool {
 	for i := range svc.Tasks {
 		t := &svc.Tasks[i]
 		isClosed := func(e converge.Entrance) bool {
@@ -265,21 +270,21 @@ func isRestarting(v *state.View, stack string) bool {
 }
 
 // isRotating reports whether the tasks of a service are getting new credentials, and nothing has gone wrong so far.
-func isRotating(svc reconcile.ServiceStatus) bool {
-	isSuccessor := func(t reconcile.TaskStatus) bool {
+func isRotating(svc status.ServiceStatus) bool {
+	isSuccessor := func(t status.TaskStatus) bool {
 		return t.Why.ID == rollout.ReasonRotated && t.Desired != state.DesiredStop && t.Done.IsZero()
 	}
-	return svc.Reason.ID == rollout.ReasonRotated || svc.Health == reconcile.Progressing && slices.ContainsFunc(svc.Tasks, isSuccessor)
+	return svc.Reason.ID == rollout.ReasonRotated || svc.Health == status.Progressing && slices.ContainsFunc(svc.Tasks, isSuccessor)
 }
 
 // releaseTaskCounts returns how many tasks of a service the applied release wants, and how many run it. The service's
 // own counts refer to its target spec, which differs before the rollout starts and after it fails.
-func releaseTaskCounts(v *state.View, s state.Stack, svc reconcile.ServiceStatus) (desired, updated int, begun bool) {
+func releaseTaskCounts(v *state.View, s state.Stack, svc status.ServiceStatus) (desired, updated int, begun bool) {
 	rel, _ := v.Releases.Get(s.Applied.Release)
 	want := rel.Value.Services[svc.Name]
 	if now, ok := v.Services.Get(state.ServiceKey(s.Name, svc.Name)); ok && now.Value.Target == want || svc.IsUndoneEarlier {
 		return svc.Desired, svc.Updated, true
 	}
 	spec, _ := v.Specs.Get(want)
-	return reconcile.Desired(v, s.Name, &spec.Value), 0, false
+	return nodes.Desired(v, s.Name, &spec.Value), 0, false
 }

@@ -28,7 +28,7 @@ func traceExpiries(all []Concern) {
 		}
 		for i := range all {
 			c := &all[i]
-			isSymptom := c.is(state.ClassSymptom) && slices.Contains(expiry.users, c.Subject)
+			isSymptom := c.is(catalog.ClassSymptom) && slices.Contains(expiry.users, c.Subject)
 			isEffect := isSymptom || c.is(catalog.ClassExpiry)
 			if isEffect && c.Stack == expiry.Stack && c.follows == "" && !c.isExpiry() {
 				c.follows = expiry.Subject

@@ -4,9 +4,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 )
 
 // This file recognizes a deployment that only waits for the end of blue-green's keep.
@@ -18,15 +18,15 @@ func (f *facts) remainingKeep() (left time.Duration) {
 	if release == nil || f.status.Down.ID != "" || !f.status.LastErrors.IsZero() {
 		return 0
 	}
-	for _, status := range f.status.Services {
-		e, exists := f.view.Services.Get(state.ServiceKey(f.Name, status.Name))
+	for _, st := range f.status.Services {
+		e, exists := f.view.Services.Get(state.ServiceKey(f.Name, st.Name))
 		svc := &e.Value
-		isFailureHook := release.Stack.Hooks != nil && release.Stack.Hooks.OnFailure == status.Name
-		hasTarget := exists && svc.Target == release.Services[status.Name]
+		isFailureHook := release.Stack.Hooks != nil && release.Stack.Hooks.OnFailure == st.Name
+		hasTarget := exists && svc.Target == release.Services[st.Name]
 		switch {
-		case isFailureHook, status.IsUndoneEarlier, status.Reason.ID == ReasonStopped:
-		case hasTarget && status.Step == state.StepDone && status.Health != reconcile.Progressing:
-		case hasTarget && hasSwitched(f.view, svc, status):
+		case isFailureHook, st.IsUndoneEarlier, st.Reason.ID == ReasonStopped:
+		case hasTarget && st.Step == state.StepDone && st.Health != status.Progressing:
+		case hasTarget && hasSwitched(f.view, svc, st):
 			left = max(left, rollout.PausedUntil(*svc, f.view.ServiceSpec(svc.Target)).Sub(f.view.At))
 		default:
 			return 0
@@ -39,15 +39,15 @@ func (f *facts) remainingKeep() (left time.Duration) {
 }
 
 // hasSwitched reports whether the new tasks of a blue-green rollout serve all traffic, and have answered.
-func hasSwitched(v *state.View, svc *state.Service, status reconcile.ServiceStatus) bool {
+func hasSwitched(v *state.View, svc *state.Service, st status.ServiceStatus) bool {
 	target := v.ServiceSpec(svc.Target)
 	isLastStep := target.BlueGreen != nil && rollout.Canary(*svc, target) && svc.Stage == len(rollout.Steps(target))-1
 	isRunning := svc.Step != state.StepPaused && svc.Halted == nil && len(svc.Failed) == 0
-	isOtherServing := slices.ContainsFunc(status.Tasks, func(t reconcile.TaskStatus) bool {
+	isOtherServing := slices.ContainsFunc(st.Tasks, func(t status.TaskStatus) bool {
 		return t.Desired == state.DesiredRun && t.Spec != svc.Target && !slices.Contains(svc.Aside, t.Spec)
 	})
 	hasTraffic := !isOtherServing && !slices.Contains(svc.Aside, svc.Target) && len(svc.Withheld) == 0
-	serves := status.Ready >= status.Desired && status.Down.ID == "" && servesTarget(v, status)
+	serves := st.Ready >= st.Desired && st.Down.ID == "" && servesTarget(v, st)
 	return isLastStep && isRunning && hasTraffic && serves
 }
 

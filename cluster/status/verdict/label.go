@@ -4,9 +4,11 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 )
 
 // This file words the states in which a stack runs only a part of a commit.
@@ -22,7 +24,7 @@ const (
 const headlinePartlyRolledBack = "was partly rolled back"
 
 // LabelOf returns the label of a stack's latest deployment, or "" if its outcome says it all.
-func LabelOf(s *reconcile.StackStatus) (label string) {
+func LabelOf(s *status.StackStatus) (label string) {
 	if awaitedImage(s) != "" {
 		return LabelAwaitingImage
 	}
@@ -50,14 +52,14 @@ func LabelOfStep(why state.Reason) string {
 	switch {
 	case why.ID == rollout.ReasonFailing:
 		return LabelCanaryFailing
-	case why.Is(state.ClassStep):
+	case why.Is(catalog.ClassStep):
 		return LabelAwaitingPromotion
 	}
 	return ""
 }
 
 // VersionsOf lists the commit that each changed service runs after a partial rollback. Otherwise it returns "".
-func VersionsOf(s *reconcile.StackStatus) string {
+func VersionsOf(s *status.StackStatus) string {
 	var versions []string
 	for i := 0; i < len(s.Services) && len(s.StillNew) > 0; i++ {
 		if svc := &s.Services[i]; svc.Bad.Commit != "" || slices.Contains(s.StillNew, svc.Name) {
@@ -68,11 +70,11 @@ func VersionsOf(s *reconcile.StackStatus) string {
 }
 
 // describeLeftOut lists what a deployed stack does not run as Git has it.
-func describeLeftOut(s *reconcile.StackStatus) string {
+func describeLeftOut(s *status.StackStatus) string {
 	var parts []string
 	for i := range s.Services {
 		switch svc := &s.Services[i]; {
-		case svc.Reason.ID == reconcile.ReasonPruned:
+		case svc.Reason.ID == plan.ReasonPruned:
 		case svc.IsUndoneEarlier:
 			parts = append(parts, "the rolled-back change of "+svc.Name)
 		case svc.Reason.ID == ReasonStopped && (!IsJob(svc) || svc.Step != state.StepDone):

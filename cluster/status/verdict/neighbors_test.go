@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 )
 
 func TestSiteIsAnEffectOnlyOfWhatItNeeds(t *testing.T) {
@@ -21,11 +21,11 @@ func TestSiteIsAnEffectOnlyOfWhatItNeeds(t *testing.T) {
 		"declared":             {"", []string{"db"}, 1},
 	} {
 		s := downStack("home", state.Site{Answer: "500", Calls: c.calls})
-		s.Services = []reconcile.ServiceStatus{
-			{Name: "db", Health: reconcile.Degraded, Desired: 1},
-			{Name: "web", Health: reconcile.Healthy, Desired: 1, Ready: 1, DependsOn: c.dependsOn},
+		s.Services = []status.ServiceStatus{
+			{Name: "db", Health: status.Degraded, Desired: 1},
+			{Name: "web", Health: status.Healthy, Desired: 1, Ready: 1, DependsOn: c.dependsOn},
 		}
-		if got := Causes(Concerns(Evidence{Stacks: []reconcile.StackStatus{s}})); len(got) != c.causes {
+		if got := Causes(Concerns(Evidence{Stacks: []status.StackStatus{s}})); len(got) != c.causes {
 			t.Errorf("%s: got %+v", name, got)
 		}
 	}
@@ -38,14 +38,14 @@ func TestStallCoversOnlyTheSitesThatFailedBeforeIt(t *testing.T) {
 		s.OtherOutages = slices.Grow(s.OtherOutages, 1)[:1]
 		s.OtherOutages[0].Why = state.Reason{ID: s.Down.ID, Cause: state.Cause{Service: "wiki", Site: "wiki.test"}}
 		s.OtherOutages[0].Since = time.Unix(failed, 0)
-		if got := Causes(Concerns(Evidence{Stacks: []reconcile.StackStatus{s}})); len(got) != want {
+		if got := Causes(Concerns(Evidence{Stacks: []status.StackStatus{s}})); len(got) != want {
 			t.Errorf("a site that failed at %d: got %+v", failed, got)
 		}
 	}
 }
 
 func TestReaderOfOneStackGetsItsOwnBackupConcern(t *testing.T) {
-	e := Evidence{Stacks: []reconcile.StackStatus{{Name: "a", Ready: true}, {Name: "b", Ready: true}}}
+	e := Evidence{Stacks: []status.StackStatus{{Name: "a", Ready: true}, {Name: "b", Ready: true}}}
 	for _, s := range e.Stacks {
 		e.Notices = append(e.Notices, Notice{Stack: s.Name, Service: "db", Reason: state.Reason{ID: state.ReasonBackupFailed}, Repository: "nas"})
 	}
@@ -62,11 +62,11 @@ func TestReaderOfOneStackGetsItsOwnBackupConcern(t *testing.T) {
 
 func TestRoutineRestartIsNoOutage(t *testing.T) {
 	for _, isRoutine := range []bool{true, false} {
-		svc := reconcile.ServiceStatus{Stack: "shop", Name: "worker", Health: reconcile.Degraded, Desired: 1, Step: state.StepDone}
-		svc.Tasks = make([]reconcile.TaskStatus, 1)
+		svc := status.ServiceStatus{Stack: "shop", Name: "worker", Health: status.Degraded, Desired: 1, Step: state.StepDone}
+		svc.Tasks = make([]status.TaskStatus, 1)
 		svc.Tasks[0].Desired = state.DesiredRun
 		svc.Tasks[0].Report = state.Report{Phase: state.PhaseWaiting, Retry: true, Outage: state.Outage{BeganUnix: 1, Routine: isRoutine}}
-		if c, found := serviceConcern(&reconcile.StackStatus{}, &svc); found == isRoutine {
+		if c, found := serviceConcern(&status.StackStatus{}, &svc); found == isRoutine {
 			t.Errorf("routine %t: got %+v", isRoutine, c)
 		}
 	}

@@ -6,9 +6,11 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/migration"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -61,8 +63,8 @@ func (s Step) command() string {
 
 // failure is a failed update, as the rules see it.
 type failure struct {
-	reconcile.Update
-	stack *reconcile.StackStatus
+	status.Update
+	stack *status.StackStatus
 }
 
 // stepRules choose the next step after a failed update. The first that applies decides. If none does, the failure's
@@ -80,12 +82,12 @@ var stepRules = []struct {
 	{"only the image's check fails", failure.servesUnchecked, func(failure) string {
 		return "if the program works, set `healthcheck: {disable: true}`; otherwise wait, or push a fix"
 	}},
-	{"still migrating", func(f failure) bool { return f.Phase == reconcile.UpdateMigrating }, func(f failure) string {
+	{"still migrating", func(f failure) bool { return f.Phase == status.UpdateMigrating }, func(f failure) string {
 		return fmt.Sprintf("wait, because it may still be migrating; if `gitopsctl logs %s/%s` shows that it fails, %s",
 			f.stack.Name, f.Service, f.wayBack())
 	}},
 	{"it may yet go back by itself", func(f failure) bool { return f.stack.Outcome.Kind == "" }, nil},
-	{"crashed after its deployment", func(f failure) bool { return f.Phase == reconcile.UpdateCrashed }, func(f failure) string {
+	{"crashed after its deployment", func(f failure) bool { return f.Phase == status.UpdateCrashed }, func(f failure) string {
 		return "if it keeps crashing, push a fix, or " + f.wayBack() // it may have been a single kill
 	}},
 	{"a job has failed", func(f failure) bool { return f.needsData() && f.failedJob() != "" }, func(f failure) string {
@@ -118,7 +120,7 @@ func (f failure) failedJob() string {
 // needsData reports whether a failure lasts, and a copy has the data of the last version that worked.
 func (f failure) needsData() bool {
 	svc := findService(f.stack, f.Service)
-	isStalled := f.stack.Outcome.Kind == state.Stalled && !reconcile.AwaitsData(f.stack.Outcome.Reason)
+	isStalled := f.stack.Outcome.Kind == state.Stalled && !plan.AwaitsData(f.stack.Outcome.Reason)
 	isFailing := svc.Step == state.StepPaused || f.isForSite() && !svc.IsUndoneEarlier
 	return isStalled && isFailing && f.adviseRestore() != ""
 }
@@ -126,8 +128,8 @@ func (f failure) needsData() bool {
 // isKeptForData reports whether the new version was not rolled back, because it may have migrated data.
 func (f failure) isKeptForData() bool {
 	svc := findService(f.stack, f.Service)
-	hasMigrated := svc.NeedsDecision || f.stack.Outcome.Reason.Cause.Code == reconcile.CauseMigrated
-	return f.Phase == reconcile.UpdateMigrating || f.Phase == reconcile.UpdateOpen && svc.Step == state.StepPaused && hasMigrated
+	hasMigrated := svc.NeedsDecision || f.stack.Outcome.Reason.Cause.Code == migration.CauseMigrated
+	return f.Phase == status.UpdateMigrating || f.Phase == status.UpdateOpen && svc.Step == state.StepPaused && hasMigrated
 }
 
 // isHeld reports whether an operation on its volumes, such as a rollback with data, has stopped the service.
@@ -138,7 +140,7 @@ func (f failure) servesUnchecked() bool {
 	return servesUnchecked(svc) && svc.Step == state.StepPaused && svc.Reason.Cause.Site == ""
 }
 
-func (f failure) isForSite() bool { return f.stack.Outcome.Reason.ID == reconcile.ReasonRouteErrors }
+func (f failure) isForSite() bool { return f.stack.Outcome.Reason.ID == plan.ReasonRouteErrors }
 
 // next returns the advice of the first rule that applies, or "".
 func (f failure) next() string {
@@ -159,7 +161,7 @@ func (f failure) next() string {
 // commit returns the commit that has caused the failure, or "" if a value outside Git has.
 func (f failure) commit() string {
 	isOfValue := f.stack.Outcome.Trigger.IsValue() && f.Revision == f.stack.Outcome.Revision
-	if isOfValue && f.Phase != reconcile.UpdateCrashed {
+	if isOfValue && f.Phase != status.UpdateCrashed {
 		return ""
 	}
 	return f.Revision.Commit
@@ -186,14 +188,14 @@ func FamiliarName(image string) string {
 
 // findFailure returns the update of a service. If the stack has failed as a whole, another one of its deployment counts
 // too, preferably with data.
-func findFailure(s *reconcile.StackStatus, service string) (f failure, found bool) {
+func findFailure(s *status.StackStatus, service string) (f failure, found bool) {
 	hasFailed := s.Outcome.Kind == state.Stalled || s.Outcome.To.Commit != ""
 	isCause := service == "" || service == s.Outcome.Reason.Cause.Service || s.Outcome.Reason.Cause.Site != ""
 	for _, u := range s.Updates {
 		if u.Service == service {
 			return failure{u, s}, true
 		}
-		isOfDeployment := hasFailed && isCause && u.Phase != reconcile.UpdateCrashed && !findService(s, u.Service).IsUndoneEarlier
+		isOfDeployment := hasFailed && isCause && u.Phase != status.UpdateCrashed && !findService(s, u.Service).IsUndoneEarlier
 		if isOfDeployment && (!found || f.adviseRestore() == "" && failure{u, s}.adviseRestore() != "") {
 			f, found = failure{u, s}, true
 		}
@@ -202,7 +204,7 @@ func findFailure(s *reconcile.StackStatus, service string) (f failure, found boo
 }
 
 // addFailure names the update behind a concern of a stack, says what clients get now, and sets the next step.
-func (c *Concern) addFailure(s *reconcile.StackStatus, all []reconcile.StackStatus) {
+func (c *Concern) addFailure(s *status.StackStatus, all []status.StackStatus) {
 	if s == nil || c.Severity == SeverityInfo || c.isSharedCause {
 		return
 	}
@@ -237,7 +239,7 @@ func (c *Concern) addFailure(s *reconcile.StackStatus, all []reconcile.StackStat
 }
 
 // findOwnFailure returns the update that a concern is about. One that follows from another concern has none.
-func (c *Concern) findOwnFailure(s *reconcile.StackStatus) (failure, bool) {
+func (c *Concern) findOwnFailure(s *status.StackStatus) (failure, bool) {
 	isStall := c.Kind == ConcernDeployment && s.Outcome.Kind == state.Stalled && c.Reason == s.Outcome.Reason.ID
 	isOutage := c.Kind == ConcernService && isError(*c) && !c.isDependent && !c.isUnrelatedOutage(s)
 	if c.follows != "" || !isStall && !isOutage && c.Kind != ConcernRollback {
@@ -248,7 +250,7 @@ func (c *Concern) findOwnFailure(s *reconcile.StackStatus) (failure, bool) {
 		service = s.Outcome.Reason.Cause.Service
 	}
 	f, found := findFailure(s, service)
-	isPast := isOutage && f.Phase == reconcile.UpdateUndone && findService(s, f.Service).Step == state.StepDone
+	isPast := isOutage && f.Phase == status.UpdateUndone && findService(s, f.Service).Step == state.StepDone
 	return f, found && (!isPast || f.needsData())
 }
 
@@ -262,7 +264,7 @@ func (c *Concern) advise(f failure) {
 }
 
 // findCulprit returns the stack that has stalled for a site, if that has no advice of its own stack.
-func (c *Concern) findCulprit(all []reconcile.StackStatus) (found *reconcile.StackStatus) {
+func (c *Concern) findCulprit(all []status.StackStatus) (found *status.StackStatus) {
 	for i := 0; i < len(all) && c.site != "" && c.Action != ""; i++ {
 		o := &all[i].Outcome
 		isSuspect := o.Kind == state.Stalled && o.Reason.Cause.Site == c.site && o.Reason.ID != state.ReasonSiteAwaited
@@ -274,7 +276,7 @@ func (c *Concern) findCulprit(all []reconcile.StackStatus) (found *reconcile.Sta
 }
 
 // addSteps lists the commands that the next step names.
-func (c *Concern) addSteps(own, culprit *reconcile.StackStatus) {
+func (c *Concern) addSteps(own, culprit *status.StackStatus) {
 	candidates := []Step{{Kind: StepAccept, Stack: own.Name}}
 	for _, kind := range []StepKind{StepRollbackData, StepRollback, StepRetry, StepAccept} {
 		candidates = append(candidates, Step{Kind: kind, Stack: culprit.Name})
@@ -303,7 +305,7 @@ func (c *Concern) addSteps(own, culprit *reconcile.StackStatus) {
 }
 
 // describeNow says what the clients of a service get, or those of a stack if service is empty or a job.
-func describeNow(s *reconcile.StackStatus, service string) string {
+func describeNow(s *status.StackStatus, service string) string {
 	if IsJob(findService(s, service)) {
 		service = ""
 	}

@@ -6,9 +6,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -16,49 +16,49 @@ func TestNextStepAfterAFailedUpdate(t *testing.T) {
 	taken := time.Unix(1e9, 0)
 	for name, c := range map[string]struct {
 		outcome state.OutcomeKind
-		update  reconcile.Update
+		update  status.Update
 		want    string     // the start of the advice
 		steps   []StepKind // the buttons
 	}{
 		"late crash": {
-			state.Deployed, reconcile.Update{Phase: reconcile.UpdateCrashed},
+			state.Deployed, status.Update{Phase: status.UpdateCrashed},
 			"if it keeps crashing, push a fix, or run `gitopsctl rollback shop`", []StepKind{StepRollback},
 		},
 		"late crash with data, before later commits": {
-			state.Deployed, reconcile.Update{Phase: reconcile.UpdateCrashed, Checkpoint: taken, Back: "0123456789"},
+			state.Deployed, status.Update{Phase: status.UpdateCrashed, Checkpoint: taken, Back: "0123456789"},
 			"if it keeps crashing, push a fix, or run `gitopsctl rollback shop 01234567 --with-data`, which sets aside the writes " +
 				"since 2001-09-09T01:46:40Z; `gitopsctl rollback shop 01234567` keeps the data as it is, which the old version may",
 			[]StepKind{StepRollbackData, StepRollback},
 		},
 		"failed migration": {
-			state.Stalled, reconcile.Update{Phase: reconcile.UpdateOpen, Checkpoint: taken},
+			state.Stalled, status.Update{Phase: status.UpdateOpen, Checkpoint: taken},
 			"push a fix, or run `gitopsctl rollback shop --with-data`", []StepKind{StepRollbackData},
 		},
 		"incomplete copy": {
-			state.Stalled, reconcile.Update{Phase: reconcile.UpdateOpen, Lacks: []string{"shop_rows is too large"}},
+			state.Stalled, status.Update{Phase: status.UpdateOpen, Lacks: []string{"shop_rows is too large"}},
 			"push a fix, or restore a backup: shop_rows is too large, so `gitopsctl rollback shop --with-data --partial`", nil,
 		},
 		"no copy": {
-			state.Stalled, reconcile.Update{Phase: reconcile.UpdateOpen},
+			state.Stalled, status.Update{Phase: status.UpdateOpen},
 			"see `gitopsctl logs shop/web`; push a fix, or run `gitopsctl retry shop` if the commit is right; " +
 				"if you have rebuilt the tag, run `gitopsctl refresh shop`", []StepKind{StepRetry},
 		},
 		"migrating": {
-			state.Stalled, reconcile.Update{Phase: reconcile.UpdateMigrating, Checkpoint: taken}, "wait, ", []StepKind{StepRollbackData},
+			state.Stalled, status.Update{Phase: status.UpdateMigrating, Checkpoint: taken}, "wait, ", []StepKind{StepRollbackData},
 		},
 	} {
 		c.update.Service, c.update.From, c.update.To = "web", "app:1", "app:2"
 		why := state.Reason{ID: converge.ReasonExit, Message: "exited with code 1"}
-		task := reconcile.TaskStatus{Report: state.Report{Failures: 2, Reason: why, Ended: why}}
-		svc := reconcile.ServiceStatus{
-			Stack: "shop", Name: "web", Health: reconcile.Degraded, Desired: 1, Reason: why, Tasks: []reconcile.TaskStatus{task},
+		task := status.TaskStatus{Report: state.Report{Failures: 2, Reason: why, Ended: why}}
+		svc := status.ServiceStatus{
+			Stack: "shop", Name: "web", Health: status.Degraded, Desired: 1, Reason: why, Tasks: []status.TaskStatus{task},
 		}
 		if c.outcome == state.Stalled {
 			svc.Step = state.StepPaused
 		}
-		got := Concerns(Evidence{Stacks: []reconcile.StackStatus{{
-			Name: "shop", Outcome: state.Outcome{Kind: c.outcome}, Services: []reconcile.ServiceStatus{svc},
-			Updates: []reconcile.Update{c.update},
+		got := Concerns(Evidence{Stacks: []status.StackStatus{{
+			Name: "shop", Outcome: state.Outcome{Kind: c.outcome}, Services: []status.ServiceStatus{svc},
+			Updates: []status.Update{c.update},
 		}}})[0]
 		hasKind := func(step Step, kind StepKind) bool { return step.Kind == kind }
 		if !strings.HasPrefix(got.Next, c.want) || !slices.EqualFunc(got.Steps, c.steps, hasKind) {
@@ -84,14 +84,14 @@ func TestDeploymentIDChangesWithTheResult(t *testing.T) {
 
 func TestFailedJobBesideAWorkingSiteNeedsNoRestore(t *testing.T) {
 	why := state.Reason{ID: converge.ReasonExit, Message: "exited with code 1", Cause: state.Cause{Service: "migrate"}}
-	got := Concerns(Evidence{Stacks: []reconcile.StackStatus{{
+	got := Concerns(Evidence{Stacks: []status.StackStatus{{
 		Name: "shop", Outcome: state.Outcome{Kind: state.Stalled, Reason: why},
-		Services: []reconcile.ServiceStatus{
-			{Stack: "shop", Name: "migrate", Mode: manifest.ReplicatedJob, Health: reconcile.Degraded, Reason: why},
+		Services: []status.ServiceStatus{
+			{Stack: "shop", Name: "migrate", Mode: manifest.ReplicatedJob, Health: status.Degraded, Reason: why},
 			{Stack: "shop", Name: "web", Step: state.StepPaused, Desired: 1, Ready: 1},
 		},
 		Sites:   []state.Site{{URL: "shop.test", Service: "web", Answer: "200", Grade: state.SiteWorking}},
-		Updates: []reconcile.Update{{Service: "web", Phase: reconcile.UpdateOpen, Checkpoint: time.Unix(1e9, 0)}},
+		Updates: []status.Update{{Service: "web", Phase: status.UpdateOpen, Checkpoint: time.Unix(1e9, 0)}},
 	}}})[0]
 	if !strings.HasPrefix(got.Next, "see `gitopsctl job logs shop/migrate`") || got.Now != "up: shop.test answers 200" {
 		t.Errorf("next %q, now %q", got.Next, got.Now)
@@ -107,12 +107,12 @@ func TestStalledValueIsCorrectedWithoutACommit(t *testing.T) {
 	}
 	progress := Progress{Stack: "shop"}
 	progress.endWith(outcome)
-	concerns := Concerns(Evidence{Stacks: []reconcile.StackStatus{{
+	concerns := Concerns(Evidence{Stacks: []status.StackStatus{{
 		Name: "shop", Outcome: outcome,
-		Services: []reconcile.ServiceStatus{
-			{Stack: "shop", Name: "migrate", Mode: manifest.ReplicatedJob, Health: reconcile.Degraded, Reason: why},
+		Services: []status.ServiceStatus{
+			{Stack: "shop", Name: "migrate", Mode: manifest.ReplicatedJob, Health: status.Degraded, Reason: why},
 		},
-		Updates: []reconcile.Update{{Service: "migrate", Phase: reconcile.UpdateOpen, Revision: revision}},
+		Updates: []status.Update{{Service: "migrate", Phase: status.UpdateOpen, Revision: revision}},
 	}}})
 	for _, c := range []Concern{concerns[0], progress.Explained()} {
 		blamesCommit := c.Commit != "" || strings.Contains(c.Next, "push a fix")

@@ -6,21 +6,22 @@ import (
 	"strings"
 	"time"
 
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 )
 
 // This file connects the outage of a site to its cause, and to the updates that have stalled for it.
 
 // isStalledForOutage reports whether the stall of a stack explains the failure of its site, and has the advice.
-func isStalledForOutage(s *reconcile.StackStatus) bool {
+func isStalledForOutage(s *status.StackStatus) bool {
 	stalledFor := s.Outcome.Reason.Cause.Site
 	isLaterNeighbor := stalledFor != "" && stalledFor != s.Down.Cause.Site && s.DownSince.After(s.Outcome.Ended)
 	return s.Outcome.Kind == state.Stalled && s.Outcome.Reason.ID == s.Down.ID && !isLaterNeighbor
 }
 
 // hungProxyOf returns the proxy that answers for no host, if that is why the site of a stack is down.
-func hungProxyOf(s *reconcile.StackStatus) string {
+func hungProxyOf(s *status.StackStatus) string {
 	for i := range s.Sites {
 		if site := &s.Sites[i]; site.URL == s.Down.Cause.Site && site.IsProxyHung {
 			return site.Proxy
@@ -31,7 +32,7 @@ func hungProxyOf(s *reconcile.StackStatus) string {
 
 // addSharedCauses adds one concern for each hung proxy or stopped service that takes sites down. Their tasks show no
 // fault, so nothing else reports them.
-func addSharedCauses(all []Concern, stacks map[string]*reconcile.StackStatus) []Concern {
+func addSharedCauses(all []Concern, stacks map[string]*status.StackStatus) []Concern {
 	for i := range len(all) {
 		s := all[i].outage
 		if all[i].site == "" || s == nil || isStalledForOutage(s) {
@@ -63,7 +64,7 @@ func addSharedCauses(all []Concern, stacks map[string]*reconcile.StackStatus) []
 func isEarlier(a, b time.Time) bool { return b.IsZero() || !a.IsZero() && a.Before(b) }
 
 // findSharedCause returns the concern of the service that takes the site of a stack down.
-func findSharedCause(s *reconcile.StackStatus, stacks map[string]*reconcile.StackStatus) (c Concern, isFound bool) {
+func findSharedCause(s *status.StackStatus, stacks map[string]*status.StackStatus) (c Concern, isFound bool) {
 	proxy := hungProxyOf(s)
 	subject := cmp.Or(proxy, s.StoppedNeed)
 	name, _, _ := strings.Cut(subject, "/")
@@ -78,7 +79,7 @@ func findSharedCause(s *reconcile.StackStatus, stacks map[string]*reconcile.Stac
 	case owner.Outcome.Kind == state.Stalled: // its update is the cause
 		return c, false
 	default:
-		why := state.Reason{ID: reconcile.ReasonRouteErrors, Message: "this proxy answers no request, although the tasks behind it do"}
+		why := state.Reason{ID: plan.ReasonRouteErrors, Message: "this proxy answers no request, although the tasks behind it do"}
 		c = newStackConcern(ConcernService, subject, SeverityCritical, why)
 		c.Title = subject + titleOfSilence
 		c.Action = "see `gitopsctl logs " + subject + "`, and run `gitopsctl restart " + subject + "`"
@@ -89,7 +90,7 @@ func findSharedCause(s *reconcile.StackStatus, stacks map[string]*reconcile.Stac
 }
 
 // findAwaitedOutage returns the concern of the site for which a stack has stalled, if c is about that stall.
-func findAwaitedOutage(c *Concern, statuses map[string]*reconcile.StackStatus, ofStack map[string][]*Concern) *Concern {
+func findAwaitedOutage(c *Concern, statuses map[string]*status.StackStatus, ofStack map[string][]*Concern) *Concern {
 	if c.Reason != state.ReasonSiteAwaited {
 		return nil
 	}

@@ -6,22 +6,23 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 )
 
-func downStack(name string, site state.Site) reconcile.StackStatus {
+func downStack(name string, site state.Site) status.StackStatus {
 	site.URL = name + ".test"
 	site.Service = "web"
 	site.Grade = state.SiteFailing
-	return reconcile.StackStatus{
+	return status.StackStatus{
 		Name: name, Outcome: state.Outcome{Kind: state.Deployed}, Sites: []state.Site{site}, DownSince: time.Unix(int64(name[0]), 0),
-		Down: state.Reason{ID: reconcile.ReasonRouteErrors, Message: "fails", Cause: state.Cause{Service: "web", Site: site.URL}},
+		Down: state.Reason{ID: plan.ReasonRouteErrors, Message: "fails", Cause: state.Cause{Service: "web", Site: site.URL}},
 	}
 }
 
 // onlyCause returns the one cause among the concerns of some stacks.
-func onlyCause(t *testing.T, stacks ...reconcile.StackStatus) Concern {
+func onlyCause(t *testing.T, stacks ...status.StackStatus) Concern {
 	t.Helper()
 	causes := Causes(Concerns(Evidence{Stacks: stacks}))
 	if len(causes) != 1 {
@@ -32,7 +33,7 @@ func onlyCause(t *testing.T, stacks ...reconcile.StackStatus) Concern {
 
 func TestHungProxyIsTheOneCause(t *testing.T) {
 	site := state.Site{Proxy: "edge/web", Answer: state.AnswerTimeout, IsProxyHung: true}
-	for name, proxy := range map[string]reconcile.StackStatus{
+	for name, proxy := range map[string]status.StackStatus{
 		"without a site":    {Name: "edge", Ready: true},
 		"with its own site": downStack("edge", state.Site{Answer: state.AnswerTimeout}),
 	} {
@@ -52,7 +53,7 @@ func TestHungProxyIsTheOneCause(t *testing.T) {
 }
 
 func TestStoppedDatabaseIsTheOneCause(t *testing.T) {
-	stacks := []reconcile.StackStatus{{Name: "store", Ready: true}}
+	stacks := []status.StackStatus{{Name: "store", Ready: true}}
 	for _, name := range []string{"a", "b"} {
 		s := downStack(name, state.Site{Answer: "500"})
 		s.StoppedNeed = "store/pg"
@@ -71,9 +72,9 @@ func TestStoppedDatabaseIsTheOneCause(t *testing.T) {
 
 func TestStallForAnUnrelatedSiteIsItsEffect(t *testing.T) {
 	why := state.Reason{ID: state.ReasonSiteAwaited, Message: "a site fails", Cause: state.Cause{Code: state.CauseOtherStack, Site: "blog.test"}}
-	photos := reconcile.StackStatus{
+	photos := status.StackStatus{
 		Name: "photos", Outcome: state.Outcome{Kind: state.Stalled, Reason: why}, Reasons: []state.Reason{why},
-		Updates: []reconcile.Update{{Service: "web", Phase: reconcile.UpdateOpen, Checkpoint: time.Unix(1, 0)}},
+		Updates: []status.Update{{Service: "web", Phase: status.UpdateOpen, Checkpoint: time.Unix(1, 0)}},
 	}
 	c := onlyCause(t, downStack("blog", state.Site{Answer: "500"}), photos)
 	isNamed := slices.Equal(c.Affects, []string{"photos"}) && strings.Contains(c.Hint, "photos")
@@ -104,7 +105,7 @@ func TestSeverityOfACertificate(t *testing.T) {
 		{state.SiteCertificate{Status: state.CertificateMismatched}, SeverityWarning, "a.test expires soon"},
 		{state.SiteCertificate{Status: state.CertificateExpired, IsAccepted: true}, SeverityWarning, "a.test expires soon"},
 	} {
-		s := reconcile.StackStatus{Name: "shop", Ready: true, Sites: []state.Site{
+		s := status.StackStatus{Name: "shop", Ready: true, Sites: []state.Site{
 			{URL: "a.test", Service: "web", Certificate: state.SiteCertificate{Status: state.CertificateExpiring}},
 			{URL: "b.test", Service: "web", Certificate: c.certificate},
 		}}

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -18,7 +18,7 @@ func NamesCommit(text string, rev manifest.Revision) bool {
 }
 
 // awaitedImage returns the image of its commit that a preview lacks, or "".
-func awaitedImage(s *reconcile.StackStatus) string {
+func awaitedImage(s *status.StackStatus) string {
 	if _, isPreview := state.ParentSource(s.Source); !isPreview {
 		return ""
 	}
@@ -36,7 +36,7 @@ func awaitedImage(s *reconcile.StackStatus) string {
 }
 
 // withAwaitedImage replaces the concerns that follow from an awaited image with one note.
-func withAwaitedImage(s *reconcile.StackStatus, all []Concern) []Concern {
+func withAwaitedImage(s *status.StackStatus, all []Concern) []Concern {
 	image := awaitedImage(s)
 	if image == "" {
 		return all

@@ -3,16 +3,16 @@ package verdict
 import (
 	"slices"
 
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 )
 
 // This file has the concerns about the processes of a task that its health does not show.
 
 // stuckConcern returns the concern of a service with a process that has survived SIGKILL. Nothing replaces that task
 // meanwhile, so this is the cause of whatever else the service waits for.
-func stuckConcern(svc *reconcile.ServiceStatus) (Concern, bool) {
-	at := slices.IndexFunc(svc.Tasks, func(t reconcile.TaskStatus) bool {
+func stuckConcern(svc *status.ServiceStatus) (Concern, bool) {
+	at := slices.IndexFunc(svc.Tasks, func(t status.TaskStatus) bool {
 		return t.Report.Reason.Cause.Code == state.CauseSurvivedKill
 	})
 	if at < 0 {
@@ -21,7 +21,7 @@ func stuckConcern(svc *reconcile.ServiceStatus) (Concern, bool) {
 	task := &svc.Tasks[at]
 	c := newServiceConcern(svc, SeverityError, task.Report.Reason)
 	c.Title = c.Subject + " cannot be stopped"
-	if isDown(svc, nil) && svc.Health != reconcile.Suspended {
+	if isDown(svc, nil) && svc.Health != status.Suspended {
 		c.Severity = SeverityCritical
 		c.Title = c.Subject + " is down"
 	}
@@ -32,10 +32,10 @@ func stuckConcern(svc *reconcile.ServiceStatus) (Concern, bool) {
 }
 
 // taskWarnings returns a concern for each service with a [state.Report.Warning].
-func taskWarnings(stack *reconcile.StackStatus) (all []Concern) {
+func taskWarnings(stack *status.StackStatus) (all []Concern) {
 	for i := range stack.Services {
 		svc := &stack.Services[i]
-		at := slices.IndexFunc(svc.Tasks, func(t reconcile.TaskStatus) bool {
+		at := slices.IndexFunc(svc.Tasks, func(t status.TaskStatus) bool {
 			return t.Report.Warning.ID != "" && t.Report.Running() && t.Desired == state.DesiredRun
 		})
 		if at < 0 {

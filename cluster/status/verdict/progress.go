@@ -4,8 +4,10 @@ import (
 	"cmp"
 	"fmt"
 
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -75,7 +77,7 @@ func (p *Progress) endWith(o state.Outcome) {
 	}
 	if o.Kind == state.RolledBack {
 		p.To = o.To
-		p.Next = joinAdvice(reconcile.NextStep(p.Stack, o), o.Reason.Cause.Keep)
+		p.Next = joinAdvice(deployment.NextStep(p.Stack, o), o.Reason.Cause.Keep)
 	}
 	if o.Kind == state.Stalled && hasTaskFailed(o.Reason.ID) {
 		p.Next = adviseOnStall(p.Stack, o)
@@ -84,13 +86,13 @@ func (p *Progress) endWith(o state.Outcome) {
 
 // hasTaskFailed reports whether a reason is about a task whose program has failed.
 func hasTaskFailed(reason string) bool {
-	return state.TraitsOf(reason).Is(state.ClassCrash) || reason == converge.ReasonAttempts || reason == rollout.ReasonDeadline
+	return catalog.Lookup(reason).Is(catalog.ClassCrash) || reason == converge.ReasonAttempts || reason == rollout.ReasonDeadline
 }
 
 // adviseOnStall returns the next step for a deployment that has stalled, because a task has failed.
 func adviseOnStall(stack string, o state.Outcome) string {
 	if o.Trigger.IsValue() {
-		return reconcile.NextStep(stack, o)
+		return deployment.NextStep(stack, o)
 	}
 	return "push a fix, or run `gitopsctl retry " + stack + "` if the commit is right; " + adviseOnRebuild(stack)
 }
@@ -138,7 +140,7 @@ func (p Progress) headline() (Severity, string) {
 	ending, needsAttention := endings[p.End]
 	subject := cmp.Or(p.Stack, fmt.Sprintf("commit %.8s", p.Revision.Commit))
 	switch {
-	case p.Reason.ID == reconcile.ReasonPinned: // it may match Git now, but it will not follow the next commit
+	case p.Reason.ID == plan.ReasonPinned: // it may match Git now, but it will not follow the next commit
 		ending = endings[EndPinned]
 	case !needsAttention:
 		return "", ""
@@ -146,7 +148,7 @@ func (p Progress) headline() (Severity, string) {
 		ending.headline = headlinePartlyRolledBack
 	case p.Label == LabelCanaryFailing:
 		return SeverityError, subject + " has a failing canary"
-	case p.Reason.Is(state.ClassStep):
+	case p.Reason.Is(catalog.ClassStep):
 		return SeverityWarning, subject + " is waiting for promotion"
 	}
 	if p.Change != "" && (p.End == EndRolledBack || p.End == EndStalled) {

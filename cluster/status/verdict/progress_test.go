@@ -3,9 +3,9 @@ package verdict
 import (
 	"testing"
 
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 )
 
 func TestAChangeInPlaceServesOnceItsNodeConfirmsIt(t *testing.T) {
@@ -15,8 +15,8 @@ func TestAChangeInPlaceServesOnceItsNodeConfirmsIt(t *testing.T) {
 		"failed reload": {Spec: "new", Reason: state.Reason{ID: converge.ReasonReload}},
 	} {
 		report.Phase = state.PhaseRunning
-		task := reconcile.TaskStatus{Task: state.Task{Spec: "new", Desired: state.DesiredRun}, Report: report}
-		got := servesTarget(&state.View{}, reconcile.ServiceStatus{Tasks: []reconcile.TaskStatus{task}})
+		task := status.TaskStatus{Task: state.Task{Spec: "new", Desired: state.DesiredRun}, Report: report}
+		got := servesTarget(&state.View{}, status.ServiceStatus{Tasks: []status.TaskStatus{task}})
 		if got != (name == "confirmed") {
 			t.Errorf("%s: serves = %v", name, got)
 		}

@@ -6,26 +6,30 @@ import (
 	"strings"
 	"time"
 
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/answers"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/nodes"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
+	"github.com/gitopsd/gitopsd/reconcile/scaling"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // This file has the concerns of single services.
 
 // serviceConcern returns the most serious concern of a service.
-func serviceConcern(stack *reconcile.StackStatus, svc *reconcile.ServiceStatus) (Concern, bool) {
+func serviceConcern(stack *status.StackStatus, svc *status.ServiceStatus) (Concern, bool) {
 	if c, isStuck := stuckConcern(svc); isStuck {
 		return c, true
 	}
-	if stack.Removing || svc.Reason.ID == reconcile.ReasonPruned || svc.Health == reconcile.Suspended {
+	if stack.Removing || svc.Reason.ID == plan.ReasonPruned || svc.Health == status.Suspended {
 		return Concern{}, false
 	}
 	task := failingTask(svc)
-	isUnreachable := svc.Down.ID != "" && svc.Down.ID != reconcile.ReasonPortUnused && !servesUnchecked(svc)
+	isUnreachable := svc.Down.ID != "" && svc.Down.ID != answers.ReasonPortUnused && !servesUnchecked(svc)
 	isPaused := svc.Step == state.StepPaused
 	switch {
 	case isUnreachable && !(isPaused && isDown(svc, task)): // otherwise the reason of the pause says more
@@ -45,19 +49,19 @@ func serviceConcern(stack *reconcile.StackStatus, svc *reconcile.ServiceStatus) 
 	return lesserConcern(svc)
 }
 
-func newServiceConcern(svc *reconcile.ServiceStatus, severity Severity, why state.Reason) Concern {
+func newServiceConcern(svc *status.ServiceStatus, severity Severity, why state.Reason) Concern {
 	c := newStackConcern(ConcernService, state.ServiceKey(svc.Stack, svc.Name), severity, why)
 	c.Task = why.Task(svc.Stack)
 	return c
 }
 
 // servesUnchecked reports whether a service serves although it fails the health check of its image.
-func servesUnchecked(svc *reconcile.ServiceStatus) bool {
+func servesUnchecked(svc *status.ServiceStatus) bool {
 	return svc.Down.ID == converge.ReasonUnhealthy
 }
 
 // isRestartingRoutinely reports whether a service only lacks tasks that have exited by design, and restart.
-func isRestartingRoutinely(svc *reconcile.ServiceStatus) bool {
+func isRestartingRoutinely(svc *status.ServiceStatus) bool {
 	restarting := 0
 	for i := range svc.Tasks {
 		r := &svc.Tasks[i].Report
@@ -69,30 +73,30 @@ func isRestartingRoutinely(svc *reconcile.ServiceStatus) bool {
 	return restarting > 0 && svc.Ready+restarting >= svc.Desired && svc.Step == state.StepDone
 }
 
-func isUnhealthy(svc *reconcile.ServiceStatus) bool {
-	return svc.Health == reconcile.Degraded || svc.Health == reconcile.Missing
+func isUnhealthy(svc *status.ServiceStatus) bool {
+	return svc.Health == status.Degraded || svc.Health == status.Missing
 }
 
-func isUnknown(task *reconcile.TaskStatus) bool {
-	return task != nil && task.Report.Reason.ID == reconcile.ReasonRuntime
+func isUnknown(task *status.TaskStatus) bool {
+	return task != nil && task.Report.Reason.ID == nodes.ReasonRuntime
 }
 
-func isDown(svc *reconcile.ServiceStatus, task *reconcile.TaskStatus) bool {
+func isDown(svc *status.ServiceStatus, task *status.TaskStatus) bool {
 	return isUnknown(task) || svc.Ready == 0 && svc.Desired > 0 && !IsJob(svc) && !svc.NotStarted
 }
 
-func cannotStart(svc *reconcile.ServiceStatus, task *reconcile.TaskStatus) bool {
-	return svc.Reason.ID == reconcile.ReasonNoPlace && svc.Health != reconcile.Healthy ||
+func cannotStart(svc *status.ServiceStatus, task *status.TaskStatus) bool {
+	return svc.Reason.ID == plan.ReasonNoPlace && svc.Health != status.Healthy ||
 		task != nil && (task.Report.Retry || task.Report.Phase == state.PhaseUnknown)
 }
 
 // IsJob reports whether the tasks of a service are meant to exit.
-func IsJob(s *reconcile.ServiceStatus) bool {
+func IsJob(s *status.ServiceStatus) bool {
 	return s.Mode == manifest.ReplicatedJob || s.Mode == manifest.GlobalJob || s.Schedule != nil
 }
 
 // outageConcern is that of a service whose tasks fail or are missing.
-func outageConcern(svc *reconcile.ServiceStatus, task *reconcile.TaskStatus) Concern {
+func outageConcern(svc *status.ServiceStatus, task *status.TaskStatus) Concern {
 	c := newServiceConcern(svc, SeverityWarning, svc.Reason)
 	if isDown(svc, task) {
 		c.Severity = SeverityCritical
@@ -112,21 +116,21 @@ func outageConcern(svc *reconcile.ServiceStatus, task *reconcile.TaskStatus) Con
 }
 
 // lesserConcern returns that of a service that runs.
-func lesserConcern(svc *reconcile.ServiceStatus) (Concern, bool) {
+func lesserConcern(svc *status.ServiceStatus) (Concern, bool) {
 	c := newServiceConcern(svc, SeverityWarning, svc.Reason)
 	switch {
-	case svc.Reason.Is(state.ClassStep):
+	case svc.Reason.Is(catalog.ClassStep):
 		c.Kind = ConcernDeployment
 		if c.Reason == rollout.ReasonFailing {
 			c.Severity = SeverityError
 		}
 	case svc.Drifted > 0:
 		c.Kind, c.Action = ConcernDrift, "see `gitopsctl diff "+svc.Stack+"`"
-	case svc.Reason.ID == reconcile.ReasonUnmeasured:
+	case svc.Reason.ID == scaling.ReasonUnmeasured:
 	case svc.Down.ID != "":
 		c.Reason = svc.Down.ID
 		c.quote(c.Subject+": ", svc.Down)
-	case svc.Reason.ID == converge.ReasonUnhealthy && svc.Health == reconcile.Healthy: // it has recovered
+	case svc.Reason.ID == converge.ReasonUnhealthy && svc.Health == status.Healthy: // it has recovered
 		c.Severity = SeverityInfo
 		c.Title = c.Subject + " was restarted"
 	default:
@@ -136,7 +140,7 @@ func lesserConcern(svc *reconcile.ServiceStatus) (Concern, bool) {
 }
 
 // outageState says in a few words how a service fails.
-func outageState(svc *reconcile.ServiceStatus, task *reconcile.TaskStatus) string {
+func outageState(svc *status.ServiceStatus, task *status.TaskStatus) string {
 	switch {
 	case isUnknown(task):
 		return "may be down"
@@ -158,17 +162,17 @@ func outageState(svc *reconcile.ServiceStatus, task *reconcile.TaskStatus) strin
 
 // IsCrash reports whether a concern is about a service whose tasks keep ending or failing their health check.
 func (c Concern) IsCrash() bool {
-	return c.Kind == ConcernService && c.Severity.AtLeast(SeverityError) && c.is(state.ClassCrash)
+	return c.Kind == ConcernService && c.Severity.AtLeast(SeverityError) && c.is(catalog.ClassCrash)
 }
 
 // IsOutage reports whether a concern fails a deployment. A task that exited with code 0 may have been meant to.
 func (c Concern) IsOutage() bool {
-	return c.Severity == SeverityCritical && c.Reason != reconcile.ReasonStopped || c.IsCrash()
+	return c.Severity == SeverityCritical && c.Reason != plan.ReasonStopped || c.IsCrash()
 }
 
 // failingTask returns the task that best explains why a service is not healthy, or nil.
-func failingTask(svc *reconcile.ServiceStatus) *reconcile.TaskStatus {
-	var found *reconcile.TaskStatus
+func failingTask(svc *status.ServiceStatus) *status.TaskStatus {
+	var found *status.TaskStatus
 	for i := range svc.Tasks {
 		t := &svc.Tasks[i]
 		r := t.Report
@@ -177,7 +181,7 @@ func failingTask(svc *reconcile.ServiceStatus) *reconcile.TaskStatus {
 		if !isFailing || t.Earlier || t.Desired == state.DesiredStop || svc.Schedule != nil {
 			continue
 		}
-		if r.Reason.ID == reconcile.ReasonRuntime {
+		if r.Reason.ID == nodes.ReasonRuntime {
 			return t
 		}
 		if found == nil || r.Failures > found.Report.Failures {
@@ -188,14 +192,14 @@ func failingTask(svc *reconcile.ServiceStatus) *reconcile.TaskStatus {
 }
 
 // describeOutage words the concern of a service whose tasks fail or are missing.
-func describeOutage(c *Concern, svc *reconcile.ServiceStatus, task *reconcile.TaskStatus) {
+func describeOutage(c *Concern, svc *status.ServiceStatus, task *status.TaskStatus) {
 	key := c.Subject
 	switch {
 	case svc.NotStarted:
 		c.Reason, c.Message = ReasonStackMissing, "no task is running for "+key+": the stack's rollout is stalled"
 		c.Action = "fix the service that it waits for"
 		return
-	case svc.Health == reconcile.Missing:
+	case svc.Health == status.Missing:
 		c.Reason = cmp.Or(c.Reason, ReasonStackMissing)
 		c.Message = strings.TrimSuffix("no task is running for "+key+": "+svc.Reason.Message, ": ")
 		return
@@ -211,16 +215,16 @@ func describeOutage(c *Concern, svc *reconcile.ServiceStatus, task *reconcile.Ta
 
 // isBetterExplained reports whether a task's report says more than its service's reason. That is not so if the
 // service waits for something else, such as a user's decision.
-func isBetterExplained(svc *reconcile.ServiceStatus, r state.Report) bool {
+func isBetterExplained(svc *status.ServiceStatus, r state.Report) bool {
 	why := svc.Reason
 	isAboutTask := why.Is(catalog.ClassRollout) || why.ID == r.Reason.ID || why.ID == r.Ended.ID
-	awaitsUser := svc.NeedsDecision || why.Is(state.ClassStep)
-	return r.Reason.ID == reconcile.ReasonRuntime || isAboutTask && !awaitsUser
+	awaitsUser := svc.NeedsDecision || why.Is(catalog.ClassStep)
+	return r.Reason.ID == nodes.ReasonRuntime || isAboutTask && !awaitsUser
 }
 
 // describeTask words a concern after a task's report. The reason of a crashing task is that of its last exit, so that
 // it does not change with every start.
-func describeTask(c *Concern, t *reconcile.TaskStatus) {
+func describeTask(c *Concern, t *status.TaskStatus) {
 	key, r := c.Subject, t.Report
 	why, logs := cmp.Or(r.Reason, r.Ended), "see `gitopsctl logs "+key+"`"
 	c.Reason = why.ID
@@ -254,5 +258,5 @@ func describeTask(c *Concern, t *reconcile.TaskStatus) {
 	case why.ID == converge.ReasonStarting:
 		c.Message = key + " " + why.Message
 	}
-	c.Action = cmp.Or(state.TraitsOf(c.Reason).Next(key), c.Action)
+	c.Action = cmp.Or(catalog.Lookup(c.Reason).Next(key), c.Action)
 }

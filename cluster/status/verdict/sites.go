@@ -5,8 +5,11 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/answers"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 )
 
 // ReasonProxyStopped is given for a stack whose sites are unreachable, because a user has stopped their proxy.
@@ -14,7 +17,7 @@ const ReasonProxyStopped = "site.proxy-stopped"
 
 // siteConcerns returns the outages of a stack's sites, a warning for the first that is not known to work, and a note for
 // those whose upstream outside is off.
-func siteConcerns(s *reconcile.StackStatus) (all []Concern) {
+func siteConcerns(s *status.StackStatus) (all []Concern) {
 	if s.Down.ID != "" && !s.Removing {
 		all = siteOutages(s)
 	}
@@ -54,7 +57,7 @@ func siteConcerns(s *reconcile.StackStatus) (all []Concern) {
 const titleOfSilence = " does not answer"
 
 // siteOutages returns one concern for each service with a failing site, and one for all that have stalled a deployment.
-func siteOutages(s *reconcile.StackStatus) []Concern {
+func siteOutages(s *status.StackStatus) []Concern {
 	all := []Concern{siteOutage(s)}
 	hasStall := isStalledForOutage(s)
 	for _, o := range s.OtherOutages {
@@ -71,7 +74,7 @@ func siteOutages(s *reconcile.StackStatus) []Concern {
 // SiteOf returns the URL that fails, if a concern is about a site.
 func SiteOf(c Concern) string { return c.site }
 
-func siteOutage(s *reconcile.StackStatus) Concern {
+func siteOutage(s *status.StackStatus) Concern {
 	why := s.Down
 	c := newStackConcern(ConcernService, state.ServiceKey(s.Name, why.Cause.Service), SeverityCritical, why)
 	c.Title = c.Subject + " answers with errors"
@@ -86,12 +89,12 @@ func siteOutage(s *reconcile.StackStatus) Concern {
 			c.Margin = site.Margin
 		}
 	}
-	if why.ID == reconcile.ReasonErrorsRose { // some requests succeed, and the message has the next step
+	if why.ID == answers.ReasonErrorsRose { // some requests succeed, and the message has the next step
 		c.Severity = SeverityError
 	}
 	if isStalledForOutage(s) {
 		c.quote(c.Subject+": ", s.Outcome.Reason)
-	} else if why.ID != reconcile.ReasonErrorsRose {
+	} else if why.ID != answers.ReasonErrorsRose {
 		c.Action = adviseOnOutage(s)
 	}
 	return c
@@ -99,11 +102,11 @@ func siteOutage(s *reconcile.StackStatus) Concern {
 
 // IsSiteOutage reports whether a concern is about a site that fails, and not about the tasks behind it.
 func IsSiteOutage(c Concern) bool {
-	return c.Reason == reconcile.ReasonRouteErrors && c.Title != c.Subject+" is down"
+	return c.Reason == plan.ReasonRouteErrors && c.Title != c.Subject+" is down"
 }
 
 // adviseOnOutage names the logs of the task at fault, and the way to keep an answer such as a maintenance page.
-func adviseOnOutage(s *reconcile.StackStatus) string {
+func adviseOnOutage(s *status.StackStatus) string {
 	if proxy := hungProxyOf(s); proxy != "" {
 		return "run `gitopsctl restart " + proxy + "`, because that proxy answers no request"
 	}
@@ -111,7 +114,7 @@ func adviseOnOutage(s *reconcile.StackStatus) string {
 		return "run `gitopsctl start " + s.StoppedNeed + "`, because the site needs that stopped service"
 	}
 	stack, _, _ := strings.Cut(s.Down.Cause.Task, "/")
-	advice := state.TraitsOf(s.Down.ID).Next(cmp.Or(stack, s.Name))
+	advice := catalog.Lookup(s.Down.ID).Next(cmp.Or(stack, s.Name))
 	if needed := neededBySites(s, s.Down.Cause.Service); len(needed) > 0 {
 		advice += "; it needs " + state.ListSome(slices.Compact(slices.Sorted(slices.Values(needed))))
 	}
@@ -137,7 +140,7 @@ func adviseOnOutage(s *reconcile.StackStatus) string {
 }
 
 // isUnrelatedOutage reports whether a concern is about a site whose failure no deployment has caused.
-func (c *Concern) isUnrelatedOutage(s *reconcile.StackStatus) bool {
+func (c *Concern) isUnrelatedOutage(s *status.StackStatus) bool {
 	return s.Outcome.Kind != state.Stalled && slices.ContainsFunc(s.Sites, func(site state.Site) bool {
 		return site.URL == c.site && site.IsUnrelated
 	})

@@ -3,18 +3,19 @@ package verdict
 import (
 	"testing"
 
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 )
 
 func TestProxyGetsOneWarningForItsCertificates(t *testing.T) {
-	stacks := []reconcile.StackStatus{{Name: "edge", Ready: true}}
+	stacks := []status.StackStatus{{Name: "edge", Ready: true}}
 	for _, name := range []string{"blog", "shop"} {
 		site := state.Site{URL: name + ".test", Service: "web", Proxy: "edge/proxy"}
 		site.Certificate.Status = state.CertificateMismatched
-		stacks = append(stacks, reconcile.StackStatus{Name: name, Ready: true, Sites: []state.Site{site}})
+		stacks = append(stacks, status.StackStatus{Name: name, Ready: true, Sites: []state.Site{site}})
 	}
-	for subject, visible := range map[string][]reconcile.StackStatus{"edge/proxy": stacks, "shop/web": stacks[2:]} {
+	for subject, visible := range map[string][]status.StackStatus{"edge/proxy": stacks, "shop/web": stacks[2:]} {
 		all := Concerns(Evidence{Stacks: visible})
 		if len(all) != 1 || all[0].Subject != subject || all[0].Reason != ReasonSiteCertificate {
 			t.Errorf("want a warning for %s, got %+v", subject, all)
@@ -23,12 +24,12 @@ func TestProxyGetsOneWarningForItsCertificates(t *testing.T) {
 }
 
 func TestOlderMaintenancePageBlamesNoUpdateAndCanBeAccepted(t *testing.T) {
-	c := Concerns(Evidence{Stacks: []reconcile.StackStatus{{
+	c := Concerns(Evidence{Stacks: []status.StackStatus{{
 		Name:    "shop",
 		Outcome: state.Outcome{Kind: state.Deployed},
-		Updates: []reconcile.Update{{Service: "web", From: "shop:1", To: "shop:2"}},
+		Updates: []status.Update{{Service: "web", From: "shop:1", To: "shop:2"}},
 		Sites:   []state.Site{{URL: "shop.test", Answer: "503", IsUnrelated: true}},
-		Down:    state.Reason{ID: reconcile.ReasonRouteErrors, Message: "fails", Cause: state.Cause{Service: "web", Site: "shop.test"}},
+		Down:    state.Reason{ID: plan.ReasonRouteErrors, Message: "fails", Cause: state.Cause{Service: "web", Site: "shop.test"}},
 	}}})[0]
 	if c.Update != "" || len(c.Steps) != 1 || c.Steps[0].Kind != StepAccept {
 		t.Errorf("got %+v", c)
@@ -36,7 +37,7 @@ func TestOlderMaintenancePageBlamesNoUpdateAndCanBeAccepted(t *testing.T) {
 }
 
 func TestStackBehindAStoppedProxyGetsAWarning(t *testing.T) {
-	all := Concerns(Evidence{Stacks: []reconcile.StackStatus{{Name: "shop", Ready: true, StoppedProxy: "edge/proxy"}}})
+	all := Concerns(Evidence{Stacks: []status.StackStatus{{Name: "shop", Ready: true, StoppedProxy: "edge/proxy"}}})
 	if len(all) != 1 || all[0].Severity != SeverityWarning || all[0].Next != "run `gitopsctl start edge/proxy`" {
 		t.Errorf("got %+v", all)
 	}

@@ -7,10 +7,14 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/internal/clip"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/discovery"
+	"github.com/gitopsd/gitopsd/reconcile/migration"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -18,7 +22,7 @@ import (
 
 // stackReport collects the concerns of one stack.
 type stackReport struct {
-	*reconcile.StackStatus
+	*status.StackStatus
 	out      []Concern
 	stated   []state.Reason // those that have a concern
 	ofSource []state.Reason
@@ -32,7 +36,7 @@ var reasonRules = []struct {
 }{
 	{"rejected revision", (*stackReport).rejects, (*stackReport).addError},
 	{"absent node", hasID(state.ReasonNodeAbsent), (*stackReport).addAbsentNode},
-	{"rollback in progress", hasID(reconcile.ReasonRollingBack), (*stackReport).addRollback},
+	{"rollback in progress", hasID(plan.ReasonRollingBack), (*stackReport).addRollback},
 	{"stall", (*stackReport).isStall, (*stackReport).addStall},
 	{"rollback", (*stackReport).isRollback, (*stackReport).addRollback},
 	{"earlier rollback", (*stackReport).isUndoneEarlier, (*stackReport).addEarlierRollback},
@@ -43,10 +47,10 @@ var reasonRules = []struct {
 // rulesOfConcerns are the warnings of a stack that also concern those who did not read its plan.
 var rulesOfConcerns = []string{
 	manifest.RuleExposed, manifest.RuleClosed, manifest.RuleSecretPending, manifest.RuleDataUnseen,
-	reconcile.ReasonInvalidRule,
+	discovery.ReasonInvalidRule,
 }
 
-func stackConcerns(s *reconcile.StackStatus, sources []Source) []Concern {
+func stackConcerns(s *status.StackStatus, sources []Source) []Concern {
 	r := stackReport{StackStatus: s}
 	for _, svc := range s.Services {
 		svc.Stack = s.Name // evidence that a program has assembled may lack it
@@ -58,14 +62,14 @@ func stackConcerns(s *reconcile.StackStatus, sources []Source) []Concern {
 	r.out = append(r.out, siteConcerns(s)...)
 	for _, p := range s.Problems {
 		if slices.Contains(rulesOfConcerns, p.Rule) {
-			if p.Rule == reconcile.ReasonInvalidRule { // the others name their service
+			if p.Rule == discovery.ReasonInvalidRule { // the others name their service
 				p.Message = Location(p) + ": " + p.Message
 			}
 			r.out = append(r.out, newStackConcern(ConcernFeature, s.Name, SeverityWarning, state.Reason{ID: p.Rule, Message: p.Message}))
 		}
 	}
 	if s.Ready {
-		isKept := func(why state.Reason) bool { return why.ID == reconcile.ReasonPruned }
+		isKept := func(why state.Reason) bool { return why.ID == plan.ReasonPruned }
 		if i := slices.IndexFunc(s.Reasons, isKept); i >= 0 { // Git no longer has it, or one of its services
 			r.out = append(r.out, newStackConcern(ConcernDeployment, s.Name, SeverityInfo, s.Reasons[i]))
 		}
@@ -98,7 +102,7 @@ func (r *stackReport) addReasons() {
 	case slices.ContainsFunc(r.out, isError):
 	case r.Outcome.Kind == state.Stalled:
 		r.addError(cmp.Or(r.Outcome.Reason, state.Reason{ID: rollout.ReasonPaused, Message: "the rollout is stalled"}))
-	case r.isRejected(), r.Health == reconcile.Missing:
+	case r.isRejected(), r.Health == status.Missing:
 		r.addError(state.Reason{ID: ReasonStackMissing, Message: "it is not deployed"})
 	}
 }
@@ -108,11 +112,11 @@ func hasID(id string) func(*stackReport, state.Reason) bool {
 }
 
 func (r *stackReport) isRejected() bool {
-	return r.Sync == reconcile.Blocked || r.Sync == reconcile.Failed
+	return r.Sync == status.Blocked || r.Sync == status.Failed
 }
 
 func (r *stackReport) rejects(why state.Reason) bool {
-	return r.isRejected() && (why.ID == r.Reasons[0].ID || why.Is(state.ClassHold) || slices.Contains(r.ofSource, why))
+	return r.isRejected() && (why.ID == r.Reasons[0].ID || why.Is(catalog.ClassHold) || slices.Contains(r.ofSource, why))
 }
 
 func (r *stackReport) isStall(why state.Reason) bool {
@@ -121,12 +125,12 @@ func (r *stackReport) isStall(why state.Reason) bool {
 
 func (r *stackReport) isRollback(why state.Reason) bool {
 	isUndone := r.Outcome.Kind == state.RolledBack || r.Outcome.Kind == state.Aborted
-	return isUndone && r.Outcome.Reason.ID != "" && why.Repeats(r.Outcome.Reason) || why.ID == reconcile.ReasonRolledBack
+	return isUndone && r.Outcome.Reason.ID != "" && why.Repeats(r.Outcome.Reason) || why.ID == plan.ReasonRolledBack
 }
 
 func (r *stackReport) isUndoneEarlier(why state.Reason) bool {
 	svc := findService(r.StackStatus, why.Cause.Service)
-	return svc.IsUndoneEarlier && svc.Bad.Commit != "" && svc.Health == reconcile.Healthy
+	return svc.IsUndoneEarlier && svc.Bad.Commit != "" && svc.Health == status.Healthy
 }
 
 func (r *stackReport) isUnstated(why state.Reason) bool {
@@ -166,7 +170,7 @@ func (r *stackReport) addError(why state.Reason) {
 }
 
 func (r *stackReport) addAbsentNode(why state.Reason) {
-	if r.addError(why); r.Health != reconcile.Missing { // it keeps its release
+	if r.addError(why); r.Health != status.Missing { // it keeps its release
 		r.out[len(r.out)-1].Severity = SeverityWarning
 	}
 }
@@ -175,9 +179,9 @@ func (r *stackReport) addAbsentNode(why state.Reason) {
 func (r *stackReport) addStall(why state.Reason) {
 	isStated := slices.ContainsFunc(r.stated, func(o state.Reason) bool { return o.ID == why.ID })
 	at := indexOfOutage(r.out, state.ServiceKey(r.Name, why.Cause.Service))
-	if at < 0 || reconcile.AwaitsData(why) && !isStated {
+	if at < 0 || plan.AwaitsData(why) && !isStated {
 		r.addError(why)
-	} else if !isStated || r.out[at].Reason != why.ID || why.Cause.Code == reconcile.CauseMigrated {
+	} else if !isStated || r.out[at].Reason != why.ID || why.Cause.Code == migration.CauseMigrated {
 		_, r.out[at].Next = SplitReason(why)
 		r.out[at].hasOutcomeAdvice = r.out[at].Next != ""
 	}
@@ -195,7 +199,7 @@ func (r *stackReport) addRollback(why state.Reason) {
 	if r.Outcome.Kind == "" {
 		c.Title = r.Name + " is being rolled back"
 	}
-	if why.ID == reconcile.ReasonRollingBack || r.Outcome.Trigger.IsValue() { // no commit corrects a stored value
+	if why.ID == plan.ReasonRollingBack || r.Outcome.Trigger.IsValue() { // no commit corrects a stored value
 		c.Severity = SeverityError
 	}
 }
@@ -210,11 +214,11 @@ func (r *stackReport) addEarlierRollback(why state.Reason) {
 }
 
 // findService returns an empty status if the stack has no such service.
-func findService(s *reconcile.StackStatus, name string) *reconcile.ServiceStatus {
-	if i := slices.IndexFunc(s.Services, func(svc reconcile.ServiceStatus) bool { return svc.Name == name }); i >= 0 {
+func findService(s *status.StackStatus, name string) *status.ServiceStatus {
+	if i := slices.IndexFunc(s.Services, func(svc status.ServiceStatus) bool { return svc.Name == name }); i >= 0 {
 		return &s.Services[i]
 	}
-	return &reconcile.ServiceStatus{}
+	return &status.ServiceStatus{}
 }
 
 // adviseOnDenial names the rule of the finding behind a policy denial.

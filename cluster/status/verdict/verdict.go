@@ -4,7 +4,11 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
+	"github.com/gitopsd/gitopsd/reconcile/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 )
 
 // This file answers whether a stack's deployment has worked. Commands, pull requests, notifications and promotions
@@ -28,20 +32,20 @@ type Verdict struct {
 func (v Verdict) Works() bool { return v.End == EndDeployed && v.Failure == nil }
 
 // decide returns the verdict on a stack, and lowers its health if the concerns know more, as those of features do.
-func decide(p Progress, stack *reconcile.StackStatus, concerns []Concern) Verdict {
+func decide(p Progress, stack *status.StackStatus, concerns []Concern) Verdict {
 	v := Verdict{Progress: p, Applied: Ending(stack.Outcome.Kind)}
 	for _, c := range concerns {
 		if c.Stack != stack.Name {
 			continue
 		}
 		isBetterCause := v.Failure == nil || v.Failure.CausedBy != "" && c.CausedBy == ""
-		if (c.IsOutage() || c.is(state.ClassFails)) && isBetterCause {
+		if (c.IsOutage() || c.is(catalog.ClassFails)) && isBetterCause {
 			v.Failure = &c
 		}
 		v.IsConfirming = v.IsConfirming || c.Reason == ReasonRoutePending
 	}
-	if v.Failure != nil && stack.Health == reconcile.Healthy {
-		stack.Health = reconcile.Degraded
+	if v.Failure != nil && stack.Health == status.Healthy {
+		stack.Health = status.Degraded
 		stack.Ready = false
 	}
 	v.IsSettled = v.Works() && stack.Ready
@@ -49,7 +53,7 @@ func decide(p Progress, stack *reconcile.StackStatus, concerns []Concern) Verdic
 }
 
 // Verdicts returns one verdict for each stack, in the same order.
-func Verdicts(v *state.View, stacks []reconcile.StackStatus, concerns []Concern) []Verdict {
+func Verdicts(v *state.View, stacks []status.StackStatus, concerns []Concern) []Verdict {
 	byStack := map[string][]Concern{}
 	for _, c := range concerns {
 		byStack[c.Stack] = append(byStack[c.Stack], c)
@@ -65,9 +69,9 @@ func Verdicts(v *state.View, stacks []reconcile.StackStatus, concerns []Concern)
 }
 
 // isResuming reports whether a service of the stack is starting after a stop, and has met no obstacle.
-func isResuming(v *state.View, stack *reconcile.StackStatus) bool {
-	return slices.ContainsFunc(stack.Services, func(svc reconcile.ServiceStatus) bool {
-		if svc.Health != reconcile.Progressing || svc.Ready >= svc.Desired || IsJob(&svc) {
+func isResuming(v *state.View, stack *status.StackStatus) bool {
+	return slices.ContainsFunc(stack.Services, func(svc status.ServiceStatus) bool {
+		if svc.Health != status.Progressing || svc.Ready >= svc.Desired || IsJob(&svc) {
 			return false
 		}
 		e := v.Services.Ref(state.ServiceKey(stack.Name, svc.Name))
@@ -76,9 +80,9 @@ func isResuming(v *state.View, stack *reconcile.StackStatus) bool {
 }
 
 // AppliedProgress returns how far a stack is with its applied release, given its progress toward the newest revision.
-func AppliedProgress(p Progress, s *reconcile.StackStatus) Progress {
+func AppliedProgress(p Progress, s *status.StackStatus) Progress {
 	p.Revision = s.Outcome.Revision
-	if p.Reason.ID == reconcile.ReasonPinned {
+	if p.Reason.ID == plan.ReasonPinned {
 		p.Reason = state.Reason{}
 	}
 	if p.IsHeld() && p.Reason.ID != ReasonStopped {
@@ -89,20 +93,20 @@ func AppliedProgress(p Progress, s *reconcile.StackStatus) Progress {
 }
 
 // OlderVerdict derives one from the status of a daemon up to 0.4.0, which sends none.
-func OlderVerdict(s *reconcile.StackStatus, concerns []Concern) Verdict {
+func OlderVerdict(s *status.StackStatus, concerns []Concern) Verdict {
 	p := Progress{Stack: s.Name, Revision: s.Revision}
 	if len(s.Reasons) > 0 {
 		p.Reason = s.Reasons[0]
 	}
-	isBehind := s.Sync == reconcile.OutOfSync
+	isBehind := s.Sync == status.OutOfSync
 	switch {
-	case s.Sync == reconcile.Failed:
+	case s.Sync == status.Failed:
 		p.End = EndFailed
-	case s.Sync == reconcile.Blocked, p.Reason.ID == reconcile.ReasonWindow:
+	case s.Sync == status.Blocked, p.Reason.ID == plan.ReasonWindow:
 		p.End = EndBlocked
-	case isBehind && p.Reason.ID == reconcile.ReasonPinned:
+	case isBehind && p.Reason.ID == plan.ReasonPinned:
 		p.End = EndPinned
-	case isBehind && p.Reason.ID == reconcile.ReasonSuspended:
+	case isBehind && p.Reason.ID == plan.ReasonSuspended:
 		p.End = EndSuspended
 	case !s.Undecided:
 		p.endWith(s.Outcome)
@@ -112,15 +116,15 @@ func OlderVerdict(s *reconcile.StackStatus, concerns []Concern) Verdict {
 
 // OfService returns the ending of one service's part in the deployment, and why, if the service does not say so itself.
 // It is empty while the service rolls out, and while the stack has yet to show that it answers.
-func (v Verdict) OfService(stack reconcile.StackStatus, svc reconcile.ServiceStatus) (Ending, state.Reason) {
-	isLeftOut := func(s reconcile.ServiceStatus) bool {
-		return s.Reason.ID == reconcile.ReasonPruned || s.IsUndoneEarlier
+func (v Verdict) OfService(stack status.StackStatus, svc status.ServiceStatus) (Ending, state.Reason) {
+	isLeftOut := func(s status.ServiceStatus) bool {
+		return s.Reason.ID == plan.ReasonPruned || s.IsUndoneEarlier
 	}
 	if isLeftOut(svc) { // its own failures belong to earlier revisions
-		svc = reconcile.ServiceStatus{Name: svc.Name, Step: state.StepDone}
+		svc = status.ServiceStatus{Name: svc.Name, Step: state.StepDone}
 	}
 	stack.Services = slices.DeleteFunc(slices.Clone(stack.Services), isLeftOut)
-	awaitsData := v.End == EndStalled && v.Reason.Is(state.ClassData)
+	awaitsData := v.End == EndStalled && v.Reason.Is(catalog.ClassData)
 	isHeldWithStack := isRollingOut(svc) && !slices.ContainsFunc(stack.Services, hasOwnFailure)
 	switch {
 	case svc.Step == state.StepPaused:
@@ -131,7 +135,7 @@ func (v Verdict) OfService(stack reconcile.StackStatus, svc reconcile.ServiceSta
 		return "", state.Reason{}
 	case v.End == "" && (stack.Outcome.To.Commit != "" || !slices.ContainsFunc(stack.Services, isRollingOut)):
 		return "", v.Reason
-	case v.End == EndStalled && v.Reason.Is(state.ClassNoAnswer):
+	case v.End == EndStalled && v.Reason.Is(catalog.ClassNoAnswer):
 		return EndStalled, v.Reason
 	case svc.Bad.Commit != "":
 		return EndRolledBack, state.Reason{}
@@ -141,11 +145,11 @@ func (v Verdict) OfService(stack reconcile.StackStatus, svc reconcile.ServiceSta
 	return EndDeployed, state.Reason{}
 }
 
-func isRollingOut(s reconcile.ServiceStatus) bool {
+func isRollingOut(s status.ServiceStatus) bool {
 	return s.Step != state.StepDone && s.Reason.ID != ReasonStopped
 }
 
-func hasOwnFailure(s reconcile.ServiceStatus) bool {
+func hasOwnFailure(s status.ServiceStatus) bool {
 	return s.Step == state.StepPaused || s.Bad.Commit != ""
 }
 
@@ -155,7 +159,7 @@ func (p Progress) IsHeld() bool {
 	case EndFailed, EndSuspended, EndPinned:
 		return true
 	case EndBlocked:
-		return !p.Reason.Is(state.ClassStep)
+		return !p.Reason.Is(catalog.ClassStep)
 	}
 	return false
 }
@@ -168,7 +172,7 @@ type Deployment struct {
 
 // DeploymentsOf returns the deployments of a stack, newest first.
 func DeploymentsOf(s state.Stack) (all []Deployment) {
-	for _, o := range reconcile.Deployments(s) {
+	for _, o := range deployment.All(s) {
 		p := Progress{Stack: s.Name, Revision: o.Revision}
 		p.endWith(o)
 		all = append(all, Deployment{o, p})

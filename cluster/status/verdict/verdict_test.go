@@ -3,15 +3,17 @@ package verdict
 import (
 	"testing"
 
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/migration"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 func TestAWaitForDataEndsTheRolloutsBehindIt(t *testing.T) {
-	why := state.Reason{ID: reconcile.ReasonImageMovedData, Cause: state.Cause{Service: "db"}}
+	why := state.Reason{ID: migration.ReasonImageMovedData, Cause: state.Cause{Service: "db"}}
 	verdict := Verdict{Progress: Progress{End: EndStalled, Reason: why}}
-	stack := reconcile.StackStatus{Services: []reconcile.ServiceStatus{
+	stack := status.StackStatus{Services: []status.ServiceStatus{
 		{Name: "db", Step: state.StepUpdating},
 		{Name: "web", Step: state.StepUpdating, DependsOn: []string{"db"}},
 	}}
@@ -23,8 +25,8 @@ func TestAWaitForDataEndsTheRolloutsBehindIt(t *testing.T) {
 }
 
 func TestAServiceThatLeftGitFailsNoRollout(t *testing.T) {
-	pruned := state.Reason{ID: reconcile.ReasonPruned}
-	stack := reconcile.StackStatus{Services: []reconcile.ServiceStatus{
+	pruned := state.Reason{ID: plan.ReasonPruned}
+	stack := status.StackStatus{Services: []status.ServiceStatus{
 		{Name: "web", Step: state.StepDone},
 		{Name: "paused", Step: state.StepPaused, Reason: pruned},
 		{Name: "reverted", Step: state.StepDone, Reason: pruned, Bad: manifest.Revision{Commit: "c1"}},

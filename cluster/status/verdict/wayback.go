@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 )
 
 // This file chooses the way back from a failed update. No stored reason offers a restore, because its cost depends on
@@ -13,7 +13,7 @@ import (
 
 // IsUp reports whether a stack may be acknowledging writes. One site that does not fail is enough, because a rollback
 // with data restores the whole stack. Without sites, its ready tasks decide.
-func IsUp(s *reconcile.StackStatus) bool {
+func IsUp(s *status.StackStatus) bool {
 	cutOff := callersOfDownData(s) // their sites may not have been requested since
 	serves := func(site state.Site) bool {
 		key := state.ServiceKey(s.Name, site.Service)
@@ -24,16 +24,16 @@ func IsUp(s *reconcile.StackStatus) bool {
 	if len(s.Sites) > 0 {
 		return slices.ContainsFunc(s.Sites, serves)
 	}
-	isOpen := func(svc reconcile.ServiceStatus) bool {
-		sharesData := func(u reconcile.Update) bool { return slices.Contains(u.OtherClients, svc.Name) && !IsJob(&svc) }
+	isOpen := func(svc status.ServiceStatus) bool {
+		sharesData := func(u status.Update) bool { return slices.Contains(u.OtherClients, svc.Name) && !IsJob(&svc) }
 		return svc.Ready > 0 && (len(svc.Ports) > 0 || slices.ContainsFunc(s.Updates, sharesData))
 	}
-	isMissing := func(svc reconcile.ServiceStatus) bool { return isDown(&svc, nil) }
+	isMissing := func(svc status.ServiceStatus) bool { return isDown(&svc, nil) }
 	return slices.ContainsFunc(s.Services, isOpen) || !slices.ContainsFunc(s.Services, isMissing)
 }
 
 // callersOfDownData returns the services that need an updated one with a checkpoint, if all those are down.
-func callersOfDownData(s *reconcile.StackStatus) (callers []string) {
+func callersOfDownData(s *status.StackStatus) (callers []string) {
 	for i := range s.Updates {
 		u := &s.Updates[i]
 		if !u.Checkpoint.IsZero() && !isDown(findService(s, u.Service), nil) {
@@ -45,7 +45,7 @@ func callersOfDownData(s *reconcile.StackStatus) (callers []string) {
 }
 
 // LosslessCommand returns the quoted command that undoes the latest change of a stack, and keeps all writes.
-func LosslessCommand(s *reconcile.StackStatus) string {
+func LosslessCommand(s *status.StackStatus) string {
 	f, _ := findFailure(s, s.Outcome.Reason.Cause.Service)
 	f.stack = s
 	return f.losslessCommand()
@@ -59,7 +59,7 @@ func (f failure) wayBack() string {
 		return "run " + f.losslessCommand()
 	case IsUp(f.stack):
 		return "run " + f.losslessCommand() + ", which keeps all writes; if pages still fail, " + restore
-	case f.Phase == reconcile.UpdateUndone: // the old version has already failed on that data
+	case f.Phase == status.UpdateUndone: // the old version has already failed on that data
 		return restore
 	}
 	return restore + "; " + f.losslessCommand() + " keeps the data as it is, which the old version may be unable to read"
@@ -67,7 +67,7 @@ func (f failure) wayBack() string {
 
 // losslessCommand prefers abort, which does not pin the stack. That ends only an unfinished rollout, and no failed job.
 func (f failure) losslessCommand() string {
-	isUnfinished := f.Phase == reconcile.UpdateOpen || f.Phase == reconcile.UpdateMigrating
+	isUnfinished := f.Phase == status.UpdateOpen || f.Phase == status.UpdateMigrating
 	if isUnfinished && findService(f.stack, f.Service).Step != state.StepDone && f.failedJob() == "" {
 		return Step{Kind: stepAbort, Stack: f.stack.Name, Service: f.Service}.command()
 	}

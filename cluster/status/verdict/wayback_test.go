@@ -5,23 +5,23 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // stalledWorker returns a stack whose worker crashes after an update with a checkpoint, beside two services that run.
-func stalledWorker() reconcile.StackStatus {
+func stalledWorker() status.StackStatus {
 	why := state.Reason{ID: converge.ReasonExit, Message: "exited with code 1", Cause: state.Cause{Service: "worker"}}
-	return reconcile.StackStatus{
+	return status.StackStatus{
 		Name: "shop", Outcome: state.Outcome{Kind: state.Stalled, Reason: why},
-		Services: []reconcile.ServiceStatus{
-			{Name: "worker", Step: state.StepPaused, Health: reconcile.Degraded, Desired: 1, Reason: why},
+		Services: []status.ServiceStatus{
+			{Name: "worker", Step: state.StepPaused, Health: status.Degraded, Desired: 1, Reason: why},
 			{Name: "web", Step: state.StepDone, Desired: 1, Ready: 1},
 			{Name: "proxy", Step: state.StepDone, Desired: 1, Ready: 1},
 		},
-		Updates: []reconcile.Update{{Service: "worker", Phase: reconcile.UpdateOpen, Checkpoint: time.Unix(1e9, 0)}},
+		Updates: []status.Update{{Service: "worker", Phase: status.UpdateOpen, Checkpoint: time.Unix(1e9, 0)}},
 	}
 }
 
@@ -49,12 +49,12 @@ func TestWayBackDependsOnTheWholeStack(t *testing.T) {
 		s := stalledWorker()
 		s.Sites = c.sites
 		s.Services[1].Ports = c.ports
-		s.Services = append(s.Services, reconcile.ServiceStatus{Name: "blog", Step: state.StepDone, Desired: 1, Ready: 1})
+		s.Services = append(s.Services, status.ServiceStatus{Name: "blog", Step: state.StepDone, Desired: 1, Ready: 1})
 		s.Updates[0].OtherClients = c.peers
 		if c.calls {
 			s.Updates[0].Callers = []string{"web"}
 		}
-		got := Concerns(Evidence{Stacks: []reconcile.StackStatus{s}})[0]
+		got := Concerns(Evidence{Stacks: []status.StackStatus{s}})[0]
 		abort := strings.Index(got.Next, "`gitopsctl abort shop/worker`")
 		restore := strings.Index(got.Next, "`gitopsctl rollback shop --with-data`, which sets aside the writes since 2001-09-09")
 		if abort < 0 || restore < 0 || abort < restore != c.isUp || strings.Contains(got.Next, "keeps all writes") != c.isUp {
@@ -71,7 +71,7 @@ func TestLosslessCommand(t *testing.T) {
 	if got := LosslessCommand(&s); got != "`gitopsctl abort shop/worker`" {
 		t.Errorf("during a rollout: %s", got)
 	}
-	if got := LosslessCommand(&reconcile.StackStatus{Name: "shop"}); got != "`gitopsctl rollback shop`" {
+	if got := LosslessCommand(&status.StackStatus{Name: "shop"}); got != "`gitopsctl rollback shop`" {
 		t.Errorf("after a deployment: %s", got)
 	}
 }
@@ -79,7 +79,7 @@ func TestLosslessCommand(t *testing.T) {
 func TestMissingValueComesBeforeARestore(t *testing.T) {
 	s := stalledWorker()
 	s.ValuesRollback = "c1000000ffff"
-	next := Concerns(Evidence{Stacks: []reconcile.StackStatus{s}})[0].Next
+	next := Concerns(Evidence{Stacks: []status.StackStatus{s}})[0].Next
 	if !strings.HasPrefix(next, "run `gitopsctl rollback shop c1000000`") || strings.Contains(next, "--with-data") {
 		t.Error(next)
 	}

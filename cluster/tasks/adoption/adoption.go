@@ -17,8 +17,12 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/disk/volumeid"
 	"github.com/gitopsd/gitopsd/cluster/disk/writablemount"
 	"github.com/gitopsd/gitopsd/cluster/tasks/taskops"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/data"
+	"github.com/gitopsd/gitopsd/reconcile/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/machine"
+	"github.com/gitopsd/gitopsd/reconcile/operate"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -52,7 +56,7 @@ func (h handlers) layout(ctx context.Context, _ api.Reader, q api.StackQuery) (a
 	if applied := stored.Value.Applied; err != nil || applied == nil || applied.Release != stored.Value.Wanted.Release {
 		return out, err
 	}
-	stack, isComplete := reconcile.Rendered(v, stored.Value.Applied.Release)
+	stack, isComplete := v.Rendered(stored.Value.Applied.Release)
 	out.Current = isComplete
 	err = h.describeContainers(ctx, v, &stack, &out)
 	return out, err
@@ -109,7 +113,7 @@ func (h handlers) describeWrites(ctx context.Context, v *state.View, stack strin
 	if stack == "" {
 		return nil
 	}
-	for id, files := range reconcile.WrittenTo(v, stack) {
+	for id, files := range volumes.WrittenTo(v, stack) {
 		node, _ := v.Nodes.Get(id)
 		if id != h.ID && len(files.Files) > 0 {
 			out.Written = append(out.Written, api.WrittenMount{Source: files.Source, Path: files.Path, Node: node.Value.Name})
@@ -173,7 +177,7 @@ func (h handlers) mountsOf(
 }
 
 func dataLayout(root string, stack *manifest.Stack, m manifest.Mount) (out api.MountLayout) {
-	record := state.Volume{Name: reconcile.VolumeName(stack.Name, "", 0, m), Kind: m.Kind, Stack: stack.Name}
+	record := state.Volume{Name: data.VolumeName(stack.Name, "", 0, m), Kind: m.Kind, Stack: stack.Name}
 	hasPath, isLocal := true, m.Local()
 	switch m.Kind {
 	case manifest.MountBind:
@@ -253,13 +257,13 @@ func commitInLoop(
 // requireStopped returns the hold of a stack that has no running task.
 func requireStopped(v *state.View, stack string) (state.Entry[state.Hold], error) {
 	hold, isHeld := state.Holds.Get(v, taskops.HoldName(stack))
-	if !isHeld || len(reconcile.UnstoppedTasks(v, stack, state.Hold{})) > 0 {
+	if !isHeld || len(deployment.UnstoppedTasks(v, stack, state.Hold{})) > 0 {
 		return hold, api.Conflictf("stack %s was started during the adoption; stop it and try again", stack)
 	}
 	return hold, nil
 }
 
-func adoptionChanges(s control.State, op api.Operation, volumes []state.Volume) (state.Item, error) {
+func adoptionChanges(s control.State, op api.Operation, vols []state.Volume) (state.Item, error) {
 	v := s.View()
 	hold, err := requireStopped(v, op.Stack)
 	if err != nil {
@@ -273,13 +277,13 @@ func adoptionChanges(s control.State, op api.Operation, volumes []state.Volume) 
 	if listed != "" && listed != v.NodeName(op.Node) {
 		return nil, api.Conflictf("stack %s is listed for node %s; run adopt there", op.Stack, listed)
 	}
-	changes := append(reconcile.ResetRollouts(v, op.Stack, s.Now().Log), reconcile.SettleOnMachine(v, op.Stack, op.Node)...)
+	changes := append(operate.ResetRollouts(v, op.Stack, s.Now().Log), machine.Settle(v, op.Stack, op.Node)...)
 	for _, e := range v.Volumes.Below(op.Node + "/") {
 		if e.Value.Kind.IsWorkCopy() && e.Value.Stack == op.Stack { // an undo has moved its files away
 			changes = append(changes, volumeid.Clear(v, e.Value)...)
 		}
 	}
-	for _, vol := range volumes {
+	for _, vol := range vols {
 		for id, node := range v.Nodes.All() {
 			other := v.Volumes.Ref(state.VolumeKey(id, vol.Kind, vol.Name))
 			// The volumes of a listed stack belong to its machine, so another stack's namesake is no copy.
@@ -290,7 +294,7 @@ func adoptionChanges(s control.State, op api.Operation, volumes []state.Volume) 
 			}
 		}
 		vol.Stack, vol.Node, vol.Removing = op.Stack, op.Node, nil
-		if c := reconcile.FindConflict(v, reconcile.VolumeChoose, "", vol); c != nil {
+		if c := volumes.FindConflict(v, volumes.VolumeChoose, "", vol); c != nil {
 			return nil, api.Conflictf("volume %s is busy: %s", vol.Name, c)
 		}
 		changes = append(changes, volumeid.Clear(v, vol)...) // of an adoption that was undone

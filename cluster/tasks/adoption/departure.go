@@ -11,8 +11,9 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/disk/volume"
 	"github.com/gitopsd/gitopsd/cluster/tasks/taskops"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/images"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -28,7 +29,7 @@ func runningStack(v *state.View, name string) (stack manifest.Stack, commit stri
 	case applied == nil || stored.Value.Removing:
 		return stack, "", api.Conflictf("stack %s is not deployed; see `gitopsctl status %[1]s`", name)
 	}
-	stack, _ = reconcile.Rendered(v, applied.Release)
+	stack, _ = v.Rendered(applied.Release)
 	commit = applied.Revision.Commit
 	if stored.Value.Wanted.Release == applied.Release {
 		commit = stored.Value.Wanted.Revision.Commit
@@ -104,7 +105,7 @@ func runningImages(v *state.View, stack *manifest.Stack) map[string]api.ImageExp
 		svc, _ := v.Services.Get(key)
 		for _, c := range s.Containers {
 			c.PullPolicy = "" // otherwise a tag that is followed has no digest
-			digest := reconcile.PinnedDigest(v, stack.Name, s.Name, &c)
+			digest := images.PinnedDigest(v, stack.Name, s.Name, &c)
 			for id, t := range v.TasksOf(key) {
 				if report, _ := v.Reports.Get(id); t.Value.Spec == svc.Value.Target {
 					digest = cmp.Or(report.Value.Images[c.Name], digest)
@@ -199,7 +200,7 @@ func describeDepartingData(v *state.View, stack *manifest.Stack, out *api.Depart
 		if !isUsed || vol.Orphan || vol.Unwritten {
 			continue
 		}
-		if claim := reconcile.FindConflict(v, reconcile.VolumeChoose, "", vol); claim != nil {
+		if claim := volumes.FindConflict(v, volumes.VolumeChoose, "", vol); claim != nil {
 			return api.Conflictf("volume %s is busy: %s", vol.Name, claim)
 		}
 		dir := volume.Dir(out.Layout.DataRoot, stack.DataRoot, vol)

@@ -18,7 +18,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/cluster/tasks/taskops"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/team"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -30,7 +30,7 @@ func eject(ctx context.Context, r feature.Request, _ struct{}) (api.Result, erro
 	v := r.Leader.View()
 	name := taskops.HoldName(r.Stack)
 	hold, isHeld := state.Holds.Get(v, name)
-	if !isHeld || len(hold.Value.Targets) > 0 || len(reconcile.UnstoppedTasks(v, r.Stack, state.Hold{})) > 0 {
+	if !isHeld || len(hold.Value.Targets) > 0 || len(deployment.UnstoppedTasks(v, r.Stack, state.Hold{})) > 0 {
 		return api.Result{}, api.Conflictf("stack %s was started during the copy; run eject again", r.Stack)
 	}
 	why := state.Reason{ID: api.ReasonStopped, Message: "stopped by " + r.Actor + " (ejected to Docker Compose)"}

@@ -8,7 +8,6 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -78,7 +77,7 @@ func findSeenUser(v *state.View, network string, stack *manifest.Stack) string {
 // subnet6Of returns the IPv6 subnet that a deployed stack declares for a network.
 func subnet6Of(v *state.View, stack, network string) string {
 	if stored, _ := v.Stacks.Get(stack); stored.Value.Applied != nil {
-		owner, _ := reconcile.Rendered(v, stored.Value.Applied.Release)
+		owner, _ := v.Rendered(stored.Value.Applied.Release)
 		for _, n := range owner.Networks {
 			if n.Name == network {
 				return n.Subnet6

@@ -58,7 +58,7 @@ func hasTraefikLabels(labels map[string]string) bool {
 	return slices.ContainsFunc(state.Keys(labels), func(key string) bool { return strings.HasPrefix(key, "traefik.") })
 }
 
-// Drain implements worker.DockerAPI. It returns at once if no other task could take the traffic.
+// Drain implements taskrun.DockerAPI. It returns at once if no other task could take the traffic.
 func (s *server) Drain(ctx context.Context, id string) {
 	v := s.View()
 	t, _ := v.Tasks.Get(id)

@@ -15,7 +15,6 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/cluster/tasks/taskops"
 	"github.com/gitopsd/gitopsd/policy"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -90,9 +89,9 @@ func workloadOf(v *state.View, id string) (policy.Workload, bool) {
 	if !exists || spec == nil || stored.Value.Applied == nil {
 		return policy.Workload{}, false
 	}
-	stack, isComplete := reconcile.Rendered(v, stored.Value.Applied.Release)
+	stack, isComplete := v.Rendered(stored.Value.Applied.Release)
 	if stable := stored.Value.Stable; stable != nil { // the task may still be from that release
-		earlier, _ := reconcile.Rendered(v, stable.Release)
+		earlier, _ := v.Rendered(stable.Release)
 		stack.Volumes = slices.Concat(stack.Volumes, earlier.Volumes)
 		stack.Networks = slices.Concat(stack.Networks, earlier.Networks)
 	}

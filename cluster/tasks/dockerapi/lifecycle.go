@@ -12,8 +12,8 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/control/peer"
-	"github.com/gitopsd/gitopsd/cluster/worker"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/cluster/runtime"
+	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -101,7 +101,7 @@ func (r *request) stopContainer() error {
 	return r.await(c, "stopped", func(v *state.View) bool {
 		_, isHeld := state.Holds.Get(v, holdNameOf(c.task.ID))
 		return !isHeld || !slices.ContainsFunc(tasksOfSlot(v, c.task), func(t state.Task) bool {
-			return hold.Stops(t) && (t.Desired == state.DesiredStop || len(reconcile.UnstoppedTasks(v, t.Stack, hold)) > 0)
+			return hold.Stops(t) && (t.Desired == state.DesiredStop || len(deployment.UnstoppedTasks(v, t.Stack, hold)) > 0)
 		})
 	})
 }
@@ -137,7 +137,7 @@ func (r *request) replace(verb string) error {
 		return err
 	}
 	return r.await(c, "started", func(v *state.View) bool {
-		return len(reconcile.HoldsOn(v, c.task.Stack, c.task.Service)) > 0 ||
+		return len(deployment.HoldsOn(v, c.task.Stack, c.task.Service)) > 0 ||
 			slices.ContainsFunc(tasksOfSlot(v, c.task), func(t state.Task) bool {
 				report, _ := v.Reports.Get(t.ID)
 				return t.ID != c.task.ID && t.Desired == state.DesiredRun && report.Value.StartedUnix != 0
@@ -173,7 +173,7 @@ func (s *server) serveSignal(ctx context.Context, _ api.Reader, q api.SignalRequ
 
 func (s *server) signalLocally(ctx context.Context, q api.SignalRequest) (struct{}, error) {
 	c, err := s.Worker.Container(ctx, q.Task, q.Container)
-	if err != nil || c.Phase != worker.Running {
+	if err != nil || c.Phase != runtime.Running {
 		return struct{}{}, api.Conflictf("container %.100s of task %.200s is not running", q.Container, q.Task)
 	}
 	return struct{}{}, s.Worker.Signal(ctx, c.ID, q.Signal)

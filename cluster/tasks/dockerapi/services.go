@@ -8,8 +8,8 @@ import (
 	"github.com/moby/moby/api/types/network"
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
+	"github.com/gitopsd/gitopsd/reconcile/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -44,7 +44,7 @@ func (s *snapshot) meta(version uint64, at time.Time) swarm.Meta {
 
 func (s *snapshot) describeService(svc *service) swarm.Service {
 	entry, _ := s.view.Services.Get(svc.Key)
-	desired := uint64(reconcile.Desired(s.view, svc.stack, &state.Spec{Service: *svc.Manifest}))
+	desired := uint64(nodes.Desired(s.view, svc.stack, &state.Spec{Service: *svc.Manifest}))
 	endpoint := svc.endpoint()
 	out := swarm.Service{
 		ID:   svc.id,

@@ -15,7 +15,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
 	"github.com/gitopsd/gitopsd/cluster/keeper/fdstore"
-	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -67,7 +67,7 @@ func (s *server) socketPath(task string) string {
 	return filepath.Join(s.cfg.Dir, objectID("socket", task)[:20])
 }
 
-// Socket implements worker.DockerAPI.
+// Socket implements taskrun.DockerAPI.
 func (s *server) Socket(ctx context.Context, task string) (string, error) {
 	request := socketRequest{task, make(chan error, 1)}
 	select {
@@ -129,7 +129,7 @@ func (t *taskSockets) reconcile(ctx context.Context, view *state.View) error {
 		if view.Tasks.Ref(task) != nil {
 			continue
 		}
-		if _, err := t.Worker.Container(ctx, task, ""); !errors.Is(err, worker.ErrNotFound) {
+		if _, err := t.Worker.Container(ctx, task, ""); !errors.Is(err, runtime.ErrNotFound) {
 			continue // the replica may be behind after a restart, and a socket cannot be reopened
 		}
 		socket.stop()
@@ -244,7 +244,7 @@ func (s *server) isRunningHere(task string) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
 	c, err := s.Worker.Container(ctx, task, "")
-	return err == nil && c.Phase == worker.Running
+	return err == nil && c.Phase == runtime.Running
 }
 
 // poll calls isDone until it reports true or ctx ends.

@@ -10,7 +10,8 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
-	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/runtime"
+	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/team"
 )
@@ -31,11 +32,11 @@ func init() { state.Declare(unsigned) }
 type audit struct {
 	*gate
 	rulesVersion uint64 // that verdicts are for
-	verdicts     map[worker.GatedImage]verdict
+	verdicts     map[taskrun.GatedImage]verdict
 }
 
 type verdict struct {
-	refusal *worker.Refusal
+	refusal *taskrun.Refusal
 	at      time.Time
 }
 
@@ -46,7 +47,7 @@ func (a *audit) step(ctx context.Context, v *state.View) error {
 	if record.Version != a.rulesVersion {
 		known = nil
 	}
-	a.rulesVersion, a.verdicts = record.Version, map[worker.GatedImage]verdict{}
+	a.rulesVersion, a.verdicts = record.Version, map[taskrun.GatedImage]verdict{}
 	var running []imageUse
 	if hasSignatures(rules) {
 		running = runningImages(v)
@@ -55,10 +56,10 @@ func (a *audit) step(ctx context.Context, v *state.View) error {
 		if use.scanner != a.ID {
 			continue
 		}
-		image := worker.GatedImage{Stack: use.stack, Ref: use.Ref, Digest: use.Digest, IsBuilt: use.isBuilt}
+		image := taskrun.GatedImage{Stack: use.stack, Ref: use.Ref, Digest: use.Digest, IsBuilt: use.isBuilt}
 		last, isKnown := known[image]
 		if !isKnown || last.refusal != nil && time.Since(last.at) > auditRetry {
-			refusal := a.CheckSignature(worker.PullAs(ctx, team.ScopeOfStack(v, use.stack)), rules, image)
+			refusal := a.CheckSignature(runtime.PullAs(ctx, team.ScopeOfStack(v, use.stack)), rules, image)
 			last = verdict{refusal, time.Now()}
 		}
 		a.verdicts[image] = last

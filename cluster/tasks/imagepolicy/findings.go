@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
 	"github.com/gitopsd/gitopsd/policy"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -152,7 +152,7 @@ func scansOf(v *state.View, rule *policy.ScanRule, now time.Time) (scans []api.I
 }
 
 // judge applies the severity gate to a result.
-func judge(rule *policy.ScanRule, image worker.GatedImage, r result, now time.Time) *worker.Refusal {
+func judge(rule *policy.ScanRule, image taskrun.GatedImage, r result, now time.Time) *taskrun.Refusal {
 	if r.Error != "" {
 		return refuse(ReasonUnscanned, image, "could not be scanned: %s", r.Error)
 	}
@@ -183,7 +183,7 @@ func describe(findings []api.Vulnerability) string {
 }
 
 // announce returns one event for each service with findings that it did not have before, and the records of that.
-func announce(v *state.View, rule *policy.ScanRule, now reconcile.Now) (items []state.Item) {
+func announce(v *state.View, rule *policy.ScanRule, now plan.Now) (items []state.Item) {
 	byService := map[string][]api.ImageScan{}
 	for _, s := range scansOf(v, rule, now.Wall) {
 		key := state.ServiceKey(s.Stack, s.Service)

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
 	"github.com/gitopsd/gitopsd/policy"
 )
 
@@ -53,7 +53,7 @@ func TestJudge(t *testing.T) {
 		"failed after one": {"shop", result{Scanned: end, Error: "no database"}, 0, ReasonUnscanned},
 	} {
 		got := ""
-		if refusal := judge(rule, worker.GatedImage{Stack: c.stack}, c.r, end.Add(c.at)); refusal != nil {
+		if refusal := judge(rule, taskrun.GatedImage{Stack: c.stack}, c.r, end.Add(c.at)); refusal != nil {
 			got = refusal.ID
 		}
 		if got != c.want {

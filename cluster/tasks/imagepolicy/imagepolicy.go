@@ -17,7 +17,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
-	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
 	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -113,14 +113,14 @@ func (g *gate) repeat(
 	})
 }
 
-// IsActive implements [worker.ImageGate].
+// IsActive implements [taskrun.ImageGate].
 func (g *gate) IsActive() bool {
 	rules := g.rules()
 	return len(rules.Signatures) > 0 || rules.Scan != nil && rules.Scan.Block != ""
 }
 
-// Check implements [worker.ImageGate].
-func (g *gate) Check(ctx context.Context, image worker.GatedImage) *worker.Refusal {
+// Check implements [taskrun.ImageGate].
+func (g *gate) Check(ctx context.Context, image taskrun.GatedImage) *taskrun.Refusal {
 	rules := g.rules()
 	if len(rules.Signatures) > 0 {
 		if refusal := g.CheckSignature(ctx, rules, image); refusal != nil {
@@ -134,12 +134,12 @@ func (g *gate) Check(ctx context.Context, image worker.GatedImage) *worker.Refus
 	return judge(rules.Scan, image, g.scan(ctx, rules.Scan, t, gateRetry), g.Now().Wall)
 }
 
-func refuse(id string, image worker.GatedImage, format string, args ...any) *worker.Refusal {
+func refuse(id string, image taskrun.GatedImage, format string, args ...any) *taskrun.Refusal {
 	message := fmt.Sprintf("image %s (%.19s) %s", image.Ref, image.Digest, fmt.Sprintf(format, args...))
 	if image.Digest == "" { // a plan has not built it
 		message = "image " + image.Ref + " " + fmt.Sprintf(format, args...)
 	}
-	return &worker.Refusal{
+	return &taskrun.Refusal{
 		Reason: state.Reason{ID: id, Message: message}, IsVerdict: id == ReasonUnsigned || id == ReasonVulnerable,
 	}
 }

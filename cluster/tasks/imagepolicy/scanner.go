@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -41,7 +41,7 @@ func (g *gate) runScanner(ctx context.Context, rule *policy.ScanRule, t target) 
 		return g.cfg.Runtime.ExportLayout(ctx, t.Ref, t.Digest, t.Platform, filepath.Join(dir, "image"))
 	}
 	err := export()
-	if errors.Is(err, worker.ErrNotFound) { // the leader checks a refresh before any node has pulled
+	if errors.Is(err, runtime.ErrNotFound) { // the leader checks a refresh before any node has pulled
 		name, _, _ := strings.Cut(t.Ref, "@")
 		if _, err = g.Worker.FetchImage(ctx, name+"@"+t.Digest, t.Platform, manifest.PullAlways); err == nil {
 			err = export()

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/control"
-	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/team"
@@ -73,7 +73,7 @@ func (g *gate) scanDue(ctx context.Context, v *state.View) error {
 	if rule != nil {
 		for _, use := range runningImages(v) {
 			if !running[use.name()] && use.scanner == g.ID {
-				g.scan(worker.PullAs(ctx, team.ScopeOfStack(v, use.stack)), rule, use.target, scheduleRetry)
+				g.scan(runtime.PullAs(ctx, team.ScopeOfStack(v, use.stack)), rule, use.target, scheduleRetry)
 			}
 			running[use.name()] = true
 		}

@@ -15,7 +15,7 @@ import (
 
 	"github.com/distribution/reference"
 
-	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
 	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -34,7 +34,7 @@ const (
 var errUnsigned = errors.New("no signature")
 
 // CheckSignature serves [worker.Worker.CheckSignature].
-func (g *gate) CheckSignature(ctx context.Context, rules policy.NodeRules, image worker.GatedImage) *worker.Refusal {
+func (g *gate) CheckSignature(ctx context.Context, rules policy.NodeRules, image taskrun.GatedImage) *taskrun.Refusal {
 	name, err := reference.ParseNormalizedNamed(image.Ref)
 	if err != nil {
 		return refuse(ReasonUnverified, image, "could not be verified: %v", err)

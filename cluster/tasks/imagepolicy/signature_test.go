@@ -5,13 +5,13 @@ import (
 	"os"
 	"testing"
 
-	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
 	"github.com/gitopsd/gitopsd/policy"
 )
 
 func TestBuiltImageIsUnsigned(t *testing.T) {
 	rules := policy.NodeRules{Signatures: []policy.SignatureRule{{Signers: []policy.Signer{{Key: "key"}}}}}
-	refusal := new(gate).CheckSignature(t.Context(), rules, worker.GatedImage{Ref: "ghcr.io/acme/a:1", IsBuilt: true})
+	refusal := new(gate).CheckSignature(t.Context(), rules, taskrun.GatedImage{Ref: "ghcr.io/acme/a:1", IsBuilt: true})
 	if refusal == nil || refusal.ID != ReasonUnsigned {
 		t.Errorf("got %+v", refusal)
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -42,7 +43,7 @@ func Choose(v *state.View, s *state.Stack, latest *manifest.Stack, op api.Operat
 	if !isSameImage(inGit, inUse) || hasTagMoved {
 		return git, AskToChoose(key, inUse, inGit, running.Revision, git.Revision)
 	}
-	if s.Pinned != nil && !reconcile.WentBack(*s) { // an operator has rejected Git's settings
+	if s.Pinned != nil && !deployment.WentBack(*s) { // an operator has rejected Git's settings
 		return running, nil
 	}
 	return git, nil
@@ -60,7 +61,7 @@ func AskToChoose(key string, inUse, inGit *manifest.Container, running, git mani
 func findObstacle(v *state.View, s *state.Stack) string {
 	source, _ := v.Sources.Get(s.Source)
 	wasApplied := s.Applied.Release == s.Wanted.Release || slices.ContainsFunc(s.History, func(o state.Outcome) bool {
-		return o.Release == s.Wanted.Release && (o.Revision == s.Wanted.Revision || reconcile.WentBack(*s))
+		return o.Release == s.Wanted.Release && (o.Revision == s.Wanted.Revision || deployment.WentBack(*s))
 	})
 	switch {
 	case source.Value.Seen != source.Value.Accepted:

@@ -12,8 +12,8 @@ import (
 	"unicode"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/cluster/tasks/processwatch/execs"
-	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -37,7 +37,7 @@ var taskCgroup = regexp.MustCompile(`\.\d|-[0-9a-f]{16}$`)
 
 // container is what is known about a watched container.
 type container struct {
-	worker.Container
+	runtime.Container
 	name     string
 	task     state.Task
 	spec     *manifest.Service // nil if it has no task, as in a restore rehearsal
@@ -117,16 +117,16 @@ func (a *agent) judge(ctx context.Context, e pendingEvent, isLast bool) bool {
 	case origin != "":
 	case !isLast:
 		return false
-	case c.Phase == worker.Exited: // its PID is no longer known
-		origin = worker.OriginTask
+	case c.Phase == runtime.Exited: // its PID is no longer known
+		origin = runtime.OriginTask
 	default:
-		origin = worker.OriginUnknown
+		origin = runtime.OriginUnknown
 	}
 	switch {
-	case origin == worker.OriginHealthCheck, origin == worker.OriginHook:
+	case origin == runtime.OriginHealthCheck, origin == runtime.OriginHook:
 	case rule.Action != policy.ProgramsLearn:
-		a.report(ctx, c, e.Event, origin, rule.Action == policy.ProgramsStop && origin == worker.OriginTask)
-	case origin == worker.OriginTask && len(a.learned[key]) < maxLearned:
+		a.report(ctx, c, e.Event, origin, rule.Action == policy.ProgramsStop && origin == runtime.OriginTask)
+	case origin == runtime.OriginTask && len(a.learned[key]) < maxLearned:
 		program := strings.ToValidUTF8(a.Worker.MaskCommand(c.spec, path.Clean(e.Program)), "")
 		if !slices.Contains(a.learned[key], program) {
 			a.learned[key] = append(a.learned[key], program)
@@ -139,7 +139,7 @@ func (a *agent) judge(ctx context.Context, e pendingEvent, isLast bool) bool {
 func (c *container) isOwnInit(e execs.Event) bool {
 	k := c.spec.Container(c.name)
 	isFirst := len(e.Ancestors) > 0 && e.Ancestors[0] == c.PID
-	return e.Program == initProgram && (isFirst || c.Phase == worker.Exited && k != nil && k.Init)
+	return e.Program == initProgram && (isFirst || c.Phase == runtime.Exited && k != nil && k.Init)
 }
 
 // runtimeProgram matches the names under which runc starts itself, or the sealed copy of itself that 1.1 makes.
@@ -158,26 +158,26 @@ func isRuntimeInit(e execs.Event, args []string, spec *manifest.Service) bool {
 
 // originOf finds the nearest ancestor that is the container's first process or a command of the agent. It returns ""
 // if there is none.
-func (a *agent) originOf(c *container, e execs.Event) worker.Origin {
+func (a *agent) originOf(c *container, e execs.Event) runtime.Origin {
 	if converge.IsOneOff(&c.task) { // its first process is the operator's command
-		return worker.OriginOperator
+		return runtime.OriginOperator
 	}
 	for _, pid := range e.Ancestors {
 		if pid == c.PID {
-			return worker.OriginTask
+			return runtime.OriginTask
 		}
 		if origin := a.cfg.ExecOrigin(c.ID, pid); origin != "" {
 			return origin
 		}
 	}
 	if e.IsDeep {
-		return worker.OriginTask
+		return runtime.OriginTask
 	}
 	return ""
 }
 
 // report raises the event for a program that is not listed, after killing the container if stop is set.
-func (a *agent) report(ctx context.Context, c *container, e execs.Event, origin worker.Origin, stop bool) {
+func (a *agent) report(ctx context.Context, c *container, e execs.Event, origin runtime.Origin, stop bool) {
 	mask := func(text string) string { return printable(a.Worker.MaskCommand(c.spec, text)) }
 	outcome := ""
 	if stop && !c.isKilled {
@@ -207,7 +207,7 @@ func (a *agent) report(ctx context.Context, c *container, e execs.Event, origin 
 	}
 	a.reported[key] = time.Now()
 	reason := state.Reason{ID: ReasonUnlisted}
-	if origin == worker.OriginOperator {
+	if origin == runtime.OriginOperator {
 		reason.ID = ReasonExec
 	}
 	process := &state.EventProcess{

@@ -4,7 +4,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/runtime"
 )
 
 const (
@@ -29,7 +29,7 @@ func (k *kills) add(container, program string) {
 }
 
 // programOf returns the program for which an exited container was killed, or "". Container IDs can be reused.
-func (k *kills) programOf(c worker.Container) string {
+func (k *kills) programOf(c runtime.Container) string {
 	stored, _ := k.byContainer.Load(c.ID)
 	if entry, ok := stored.(*kill); ok && c.ExitCode == killedCode && c.ExitedAt.Sub(entry.at) < time.Minute {
 		return entry.program

@@ -17,7 +17,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
-	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -55,7 +55,7 @@ type status struct {
 type Config struct {
 	CgroupParent string // contains one cgroup for each container, named by its ID
 	// ExecOrigin returns why the agent started a process in a container, or "" if it did not.
-	ExecOrigin func(container string, pid int) worker.Origin
+	ExecOrigin func(container string, pid int) runtime.Origin
 }
 
 // New returns the feature.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control/peer"
-	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/runtime"
 )
 
 func (h handlers) listProcesses(ctx context.Context, r api.Reader, q api.TaskQuery) ([]api.Process, error) {
@@ -28,7 +28,7 @@ func (h handlers) localProcesses(ctx context.Context, q api.TaskQuery) ([]api.Pr
 	out := []api.Process{}
 	for _, container := range spec.Value.Service.StartOrder() {
 		c, err := h.Worker.Container(ctx, q.Task, container.Name)
-		if errors.Is(err, worker.ErrNotFound) {
+		if errors.Is(err, runtime.ErrNotFound) {
 			continue
 		} else if err != nil {
 			return nil, err

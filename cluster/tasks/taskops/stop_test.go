@@ -9,7 +9,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/cluster/data/workflow"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -47,14 +47,14 @@ func TestStartReleasesUnreadableHolds(t *testing.T) {
 	if _, err := start(t.Context(), request("web"), struct{}{}); api.KindOf(err) != api.Conflict {
 		t.Errorf("starting one service: %v", err)
 	}
-	if holds := reconcile.HoldsOn(leader.View(), "shop", "web"); len(holds) != 3 {
+	if holds := deployment.HoldsOn(leader.View(), "shop", "web"); len(holds) != 3 {
 		t.Errorf("web has the holds %+v", holds)
 	}
 
 	if _, err := start(t.Context(), request(""), struct{}{}); err != nil {
 		t.Fatal(err)
 	}
-	web, db := reconcile.HoldsOn(leader.View(), "shop", "web"), reconcile.HoldsOn(leader.View(), "shop", "db")
+	web, db := deployment.HoldsOn(leader.View(), "shop", "web"), deployment.HoldsOn(leader.View(), "shop", "db")
 	if len(web) != 0 || len(db) != 1 {
 		t.Errorf("after the start, web has the holds %+v and db %+v", web, db)
 	}
@@ -72,12 +72,12 @@ func TestStartRefusesWhileAVolumeOperationIsUnreadable(t *testing.T) {
 		state.Set(workflow.Operations.Key("1"), state.Record{Data: []byte(`{"phase":7}`)}))
 
 	_, err := start(t.Context(), request, struct{}{})
-	if holds := reconcile.HoldsOn(leader.View(), "shop", "db"); api.KindOf(err) != api.Conflict || len(holds) != 1 {
+	if holds := deployment.HoldsOn(leader.View(), "shop", "db"); api.KindOf(err) != api.Conflict || len(holds) != 1 {
 		t.Fatalf("got %v and the holds %+v, want a conflict and the hold", err, holds)
 	}
 	request.Force = true
 	_, err = start(t.Context(), request, struct{}{})
-	if holds := reconcile.HoldsOn(leader.View(), "shop", "db"); err != nil || len(holds) > 0 {
+	if holds := deployment.HoldsOn(leader.View(), "shop", "db"); err != nil || len(holds) > 0 {
 		t.Errorf("with force, got %v and the holds %+v", err, holds)
 	}
 }

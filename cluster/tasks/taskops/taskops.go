@@ -14,7 +14,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
-	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/runtime"
 )
 
 type handlers struct{ feature.Host }
@@ -63,7 +63,7 @@ func (h handlers) locate(
 	}
 	context.AfterFunc(ctx, h.Worker.BeginAccess(access.Task)) // it ends with the request
 	c, err := h.Worker.Container(ctx, access.Task, name)
-	if errors.Is(err, worker.ErrNotFound) || (err == nil && c.Phase != worker.Running) {
+	if errors.Is(err, runtime.ErrNotFound) || (err == nil && c.Phase != runtime.Running) {
 		err = api.Conflictf("task %s has no running container %.100q; see `gitopsctl ps`", access.Task, name)
 	}
 	return nil, c.PID, err

@@ -11,7 +11,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -108,7 +108,7 @@ func (s *service) runDepartures(ctx context.Context, leader control.Leader) erro
 	})
 }
 
-func (s *service) advanceDeparture(v *state.View, id string, now reconcile.Now) []state.Item {
+func (s *service) advanceDeparture(v *state.View, id string, now plan.Now) []state.Item {
 	e, exists := departures.Get(v, id)
 	node, isMember := v.Nodes.Get(id)
 	d, finish := e.Value, []state.Item{{departures.Delete(id, e.Version)}}
@@ -146,7 +146,7 @@ func (s *service) advanceDeparture(v *state.View, id string, now reconcile.Now) 
 
 // stopDueTasks stops the tasks of a node that need all the time that is left to shut down.
 func stopDueTasks(v *state.View, node string, left time.Duration) (items []state.Item) {
-	why := state.Reason{ID: reconcile.ReasonDisplaced, Message: "the drain of " + v.NodeName(node) + " is near its deadline"}
+	why := state.Reason{ID: plan.ReasonDisplaced, Message: "the drain of " + v.NodeName(node) + " is near its deadline"}
 	for id, e := range v.Tasks.All() {
 		if e.Value.Node != node {
 			continue

@@ -14,7 +14,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/cluster/network/floating"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -103,7 +103,7 @@ func (s *service) runNode(ctx context.Context, _ control.State) error {
 func (n *nodeLoop) extendForRestart() {
 	for addr, s := range n.slots {
 		if s.isClaimed() && s.mutedAt.IsZero() {
-			if err := n.Machine.Hold(addr, s.claim, n.lifetime(max(reconcile.LeftGrace, n.CrashGrace))); err != nil {
+			if err := n.Machine.Hold(addr, s.claim, n.lifetime(max(nodes.LeftGrace, n.CrashGrace))); err != nil {
 				n.Logger.Warn("failed to keep a floating address for the restart", "address", addr, "err", err)
 			}
 		}

@@ -7,8 +7,9 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/data/standby/plan"
 	"github.com/gitopsd/gitopsd/cluster/traffic/address"
-	"github.com/gitopsd/gitopsd/reconcile"
+	stackplan "github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 )
 
 // maxUnplaced limits the services that a message lists.
@@ -83,7 +84,7 @@ func isCounted(n *state.Node) bool {
 // or that the quota of its stack holds back.
 func unplacedServices(v *state.View) (list []api.HookUnplaced) {
 	for key, e := range v.Services.All() {
-		lacksRoom := e.Value.Reason.ID == reconcile.ReasonNoPlace && e.Value.Reason.Cause.Code != state.CauseQuota
+		lacksRoom := e.Value.Reason.ID == stackplan.ReasonNoPlace && e.Value.Reason.Cause.Code != state.CauseQuota
 		if spec := v.Specs.Ref(e.Value.Target); lacksRoom && spec != nil && !spec.Value.Service.IsGlobal() {
 			list = append(list, api.HookUnplaced{Service: key, Reason: e.Value.Reason.Message})
 		}
@@ -95,7 +96,7 @@ func unplacedServices(v *state.View) (list []api.HookUnplaced) {
 		if e.Value.Service != "" { // it belongs to one slot, and other slots can start elsewhere
 			continue
 		}
-		users, _ := reconcile.VolumeUsers(v, key)
+		users, _ := volumes.Users(v, key)
 		list = slices.DeleteFunc(list, func(u api.HookUnplaced) bool { return slices.Contains(users, u.Service) })
 	}
 	return list

@@ -16,8 +16,8 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/internal/clip"
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/cluster/network/ingress"
+	"github.com/gitopsd/gitopsd/cluster/network/reach"
 	"github.com/gitopsd/gitopsd/cluster/traffic/certs"
-	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/routes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -45,14 +45,14 @@ type nodeLoop struct {
 	secretsErr error
 	// memo and oldMemo hold the unsealed and generated values of this table and the previous one.
 	memo, oldMemo map[string]string
-	redirected    *worker.Proxy // nil if the worker's state is unknown
+	redirected    *reach.Proxy // nil if the worker's state is unknown
 	status        proxyStatus
 	ui            *uiServer // nil unless this node serves the web UI
 	uiErr         error
 }
 
 func (r *router) runNode(ctx context.Context, _ control.State) error {
-	n := &nodeLoop{router: r, redirected: &worker.Proxy{}}
+	n := &nodeLoop{router: r, redirected: &reach.Proxy{}}
 	defer func() { n.ui.close() }()
 	var index routes.Index
 	var changedLocally <-chan struct{}
@@ -124,7 +124,7 @@ func (n *nodeLoop) refreshLayout(ctx context.Context, v *state.View, services []
 
 // redirect tells the worker which destinations go to the proxy. Port 0 means none.
 func (n *nodeLoop) redirect(ctx context.Context, port uint16, destinations []netip.AddrPort) {
-	next := &worker.Proxy{}
+	next := &reach.Proxy{}
 	if port != 0 && len(destinations) > 0 {
 		next.Port, next.Destinations = port, destinations
 	}

@@ -21,8 +21,8 @@ import (
 
 // Names of sealed secrets.
 const (
-	certificatePrefix = secrets.ProxyPrefix + "certificate/" // followed by the host
-	usersPrefix       = secrets.ProxyPrefix + "users/"       // followed by the name of the htpasswd secret
+	certificatePrefix = vault.ProxyPrefix + "certificate/" // followed by the host
+	usersPrefix       = vault.ProxyPrefix + "users/"       // followed by the name of the htpasswd secret
 	caSecret          = ".ingress/ca"
 	accountSecret     = ".ingress/acme-account"
 	dnsSecret         = ".ingress/dns"

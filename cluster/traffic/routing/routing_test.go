@@ -16,8 +16,9 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/network/ingress"
 	"github.com/gitopsd/gitopsd/cluster/store/seal"
 	"github.com/gitopsd/gitopsd/cluster/traffic/certs"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
+	"github.com/gitopsd/gitopsd/reconcile/gc"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/routes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -43,7 +44,7 @@ type world struct {
 }
 
 func (w *world) View() *state.View                            { return w.log.View() }
-func (w *world) Now() reconcile.Now                           { return reconcile.Now{Log: w.now, Wall: w.now} }
+func (w *world) Now() plan.Now                                { return plan.Now{Log: w.now, Wall: w.now} }
 func (w *world) Stats(context.Context) (ingress.Stats, error) { return w.stats, nil }
 
 func (w *world) Propose(_ context.Context, c state.Command) (state.Result, error) {
@@ -53,7 +54,7 @@ func (w *world) Propose(_ context.Context, c state.Command) (state.Result, error
 
 func newWorld(t *testing.T, spec manifest.Service) *world {
 	w, key := &world{t: t, log: state.New(), now: time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)}, must(seal.NewKey())
-	vault := secrets.New(w, secrets.Config{ID: "n1", Key: key})
+	vault := vault.New(w, vault.Config{ID: "n1", Key: key})
 	host := feature.Host{State: w, ID: "n1", Secrets: vault, Logger: slog.New(slog.DiscardHandler)}
 	host.Peers.Self = host.ID
 	r := &router{Host: host, proxy: w, windows: map[windowKey]nodeSamples{}}
@@ -93,7 +94,7 @@ func (w *world) settle(wantNotices string) *ingress.Table {
 
 func (w *world) setSecret(name, value string) {
 	must(0, w.issuer.Secrets.Put(w.t.Context(),
-		secrets.Write{Name: name, Value: []byte(value), Ref: manifest.Hash(value)}))
+		vault.Write{Name: name, Value: []byte(value), Ref: manifest.Hash(value)}))
 }
 
 const day = 24 * time.Hour
@@ -176,7 +177,7 @@ func TestUsersFollowTheAppliedRelease(t *testing.T) {
 	var history []state.Outcome
 	for _, user := range []string{"first", "second"} {
 		value := []byte(user + ":$2y$05$" + strings.Repeat("a", 53))
-		must(0, w.issuer.Secrets.Put(t.Context(), secrets.Write{Name: "users", Stack: "shop", Value: value, Ref: user}))
+		must(0, w.issuer.Secrets.Put(t.Context(), vault.Write{Name: "users", Stack: "shop", Value: value, Ref: user}))
 		release := state.Release{Stack: manifest.Stack{Secrets: []manifest.Secret{{Name: "users", Ref: user}}}}
 		must(0, commit(t.Context(), w, state.Set(user, release)))
 		history = append(history, state.Outcome{Release: user})
@@ -184,7 +185,7 @@ func TestUsersFollowTheAppliedRelease(t *testing.T) {
 	for _, user := range []string{"first", "second", "first"} {
 		stack := state.Stack{Name: "shop", Applied: &state.Applied{Release: user}, History: history}
 		must(0, commit(t.Context(), w, state.Set("shop", stack)))
-		for _, item := range reconcile.Collect(w.View()).Items {
+		for _, item := range gc.Collect(w.View()).Items {
 			must(0, commit(t.Context(), w, item...))
 		}
 		if users := w.settle("").Routes[0].Users; users[user] == "" {

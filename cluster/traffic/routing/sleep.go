@@ -9,9 +9,10 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/cluster/network/ingress"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/routes"
+	"github.com/gitopsd/gitopsd/reconcile/scaling"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -97,7 +98,7 @@ func isAwaited(v *state.View, key string) bool {
 }
 
 // propose commits a plan in the decision loop.
-func propose(ctx context.Context, leader control.Leader, plan func(*state.View) reconcile.Plan) error {
+func propose(ctx context.Context, leader control.Leader, plan func(*state.View) plan.Plan) error {
 	return leader.Do(ctx, func() error {
 		v := leader.View()
 		if p := plan(v); !p.Empty() {
@@ -115,7 +116,7 @@ func (r *router) runWaker(ctx context.Context, leader control.Leader) error {
 			if svc := &v.Services.Ref(key).Value; svc.Asleep == "" || (svc.IsAsleep() && !isAwaited(v, key)) {
 				continue
 			}
-			if err := propose(ctx, leader, func(v *state.View) reconcile.Plan { return reconcile.Wake(v, key) }); err != nil {
+			if err := propose(ctx, leader, func(v *state.View) plan.Plan { return scaling.Wake(v, key) }); err != nil {
 				return 0, err
 			}
 		}
@@ -149,7 +150,7 @@ func (s *sleeper) check(ctx context.Context, v *state.View) error {
 	s.due = map[string]time.Time{}
 	var candidates []string
 	for _, key := range sleepers(v, &s.index) {
-		if !reconcile.CanSleep(v, key) {
+		if !scaling.CanSleep(v, key) {
 			continue
 		}
 		if s.due[key] = old[key]; s.due[key].IsZero() {
@@ -181,7 +182,7 @@ func (s *sleeper) check(ctx context.Context, v *state.View) error {
 		if idle < wanted {
 			continue
 		}
-		if err := propose(ctx, s.leader, func(v *state.View) reconcile.Plan { return reconcile.Sleep(v, key) }); err != nil {
+		if err := propose(ctx, s.leader, func(v *state.View) plan.Plan { return scaling.Sleep(v, key) }); err != nil {
 			return err
 		}
 	}

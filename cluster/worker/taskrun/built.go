@@ -6,14 +6,14 @@ import (
 	"fmt"
 
 	"github.com/gitopsd/gitopsd/cluster/runtime"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/builds"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // builtImage finds a built image on this node or another one. The digest comes from the build
 // record, because a lost image is built again with a different digest.
 func (j *Job) builtImage(ctx context.Context, c *manifest.Container) (runtime.Image, error) {
-	build, _ := reconcile.Builds.Get(j.cfg.Log.View(), reconcile.BuildName(j.Task.Stack, c))
+	build, _ := builds.Builds.Get(j.cfg.Log.View(), builds.Name(j.Task.Stack, c))
 	img, err := runtime.Image{}, runtime.ErrNotFound
 	if digest := build.Value.Digest; digest != "" {
 		img, err = j.cfg.Images.Local(ctx, c.Image+"@"+digest, c.Platform)
@@ -25,10 +25,10 @@ func (j *Job) builtImage(ctx context.Context, c *manifest.Container) (runtime.Im
 	switch {
 	case !errors.Is(err, runtime.ErrNotFound):
 		return img, err
-	case build.Value.Phase == reconcile.BuildFailed:
-		return img, &reasonError{reconcile.ReasonBuildFailed, false, fmt.Errorf(
+	case build.Value.Phase == builds.BuildFailed:
+		return img, &reasonError{builds.ReasonBuildFailed, false, fmt.Errorf(
 			"no reachable node has it, and building it again failed: %s", build.Value.Error)}
 	}
-	return img, &reasonError{reconcile.ReasonBuildMissing, false, errors.New(
+	return img, &reasonError{builds.ReasonBuildMissing, false, errors.New(
 		"no reachable node has it; waiting for a new build (see `gitopsctl build ls`)")}
 }

@@ -8,7 +8,8 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/disk/hostpath"
 	"github.com/gitopsd/gitopsd/cluster/disk/volumeid"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/data"
+	"github.com/gitopsd/gitopsd/reconcile/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -16,7 +17,7 @@ import (
 // AwaitReadOnlyPath fails while a host path that had files is missing. It covers those that no task on this node writes,
 // and which therefore have no volume record.
 func (j *Job) AwaitReadOnlyPath(m manifest.Mount, real string) error {
-	if !m.ReadOnly || hostpath.IsSystem(m.Source) || hostpath.IsSystem(real) {
+	if !m.ReadOnly || data.IsSystem(m.Source) || data.IsSystem(real) {
 		return nil
 	}
 	view := j.cfg.Log.View()
@@ -29,7 +30,7 @@ func (j *Job) AwaitReadOnlyPath(m manifest.Mount, real string) error {
 		if !hostpath.IsMissing(marker) || hadFilesOnLostNode(view, m.Source) {
 			return &reasonError{ReasonDataMissing, false, fmt.Errorf("host path %s had files, and does not exist; bring it "+
 				"back, or run `mkdir -p %s` on %s to start with an empty directory",
-				m.Source, state.ShellWord(m.Source), view.NodeName(j.cfg.Node))}
+				m.Source, manifest.ShellWord(m.Source), view.NodeName(j.cfg.Node))}
 		}
 	case err != nil:
 	case isVacant(real) || hostpath.IsInMemory(real) || info.Mode().Type()&^os.ModeDir != 0:
@@ -45,7 +46,7 @@ func (j *Job) AwaitReadOnlyPath(m manifest.Mount, real string) error {
 func hadFilesOnLostNode(view *state.View, path string) bool {
 	for _, e := range view.Volumes.All() {
 		vol := e.Value
-		if vol.Kind == manifest.MountBind && manifest.IsWithin(path, vol.Name) && reconcile.IsNodeLost(view, vol.Node) {
+		if vol.Kind == manifest.MountBind && manifest.IsWithin(path, vol.Name) && nodes.IsLost(view, vol.Node) {
 			if _, hadFiles := volumeid.Get(view, vol); hadFiles {
 				return true
 			}

@@ -14,7 +14,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/disk/volume"
 	"github.com/gitopsd/gitopsd/cluster/runtime"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -81,7 +81,7 @@ func (j *Job) resolveMounts(ctx context.Context, c *manifest.Container, img runt
 			continue
 		}
 		j.FoundVolumes = append(j.FoundVolumes, state.Volume{
-			Name: reconcile.VolumeName(j.Task.Stack, c.Name, j.Task.Slot, m), Kind: m.Kind, Stack: j.Task.Stack,
+			Name: data.VolumeName(j.Task.Stack, c.Name, j.Task.Slot, m), Kind: m.Kind, Stack: j.Task.Stack,
 			Service: j.Task.Service, Slot: j.Task.Slot, Node: j.cfg.Node, Own: true,
 		})
 	}
@@ -215,7 +215,7 @@ func (j *Job) resolveMount(ctx context.Context, c *manifest.Container, m manifes
 
 // volumeDir returns the directory on this node for a container's volume or data path.
 func (j *Job) volumeDir(c *manifest.Container, m manifest.Mount) string {
-	name := reconcile.VolumeName(j.Task.Stack, c.Name, j.Task.Slot, m)
+	name := data.VolumeName(j.Task.Stack, c.Name, j.Task.Slot, m)
 	return volume.Dir(j.cfg.DataRoot, j.Stack.DataRoot, state.Volume{Kind: m.Kind, Name: name, Stack: j.Task.Stack})
 }
 

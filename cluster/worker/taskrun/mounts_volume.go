@@ -12,7 +12,6 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/disk/volume"
 	"github.com/gitopsd/gitopsd/cluster/runtime"
-	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -84,7 +83,7 @@ func (j *Job) resolveVolume(
 			}
 			return h, &reasonError{ReasonVolume, true, fmt.Errorf(
 				"external volume %s does not exist on this node; create it with `mkdir -p %s`%s",
-				v.Name, state.ShellWord(h.Source), otherFix)}
+				v.Name, manifest.ShellWord(h.Source), otherFix)}
 		}
 		if err := volume.Make(j.cfg.DataRoot, m.Source); err != nil {
 			return h, err

@@ -8,8 +8,8 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/cluster/runtime/console"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/operate"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -45,7 +45,7 @@ func (j *Job) applySession(ctx context.Context, c *manifest.Container, img runti
 	if err != nil {
 		return console.Pipes{}, err
 	}
-	overrides := reconcile.Overrides{
+	overrides := operate.Overrides{
 		Entrypoint: s.Entrypoint, Command: s.Command, Env: s.Env, User: s.User, WorkingDir: s.WorkingDir,
 	}
 	overrides.Apply(c, j.Task.Spec.IsPod())
@@ -54,8 +54,8 @@ func (j *Job) applySession(ctx context.Context, c *manifest.Container, img runti
 	if err == nil && !s.Force {
 		stored := *j.Task.Spec.Main() // with placeholders, like the specs that it is compared with
 		overrides.Apply(&stored, j.Task.Spec.IsPod())
-		image := reconcile.OneOffImage{ProcessOf: img.Config.ProcessOf, Volumes: img.Config.Volumes}
-		err = reconcile.CheckOneOffProcess(j.cfg.Log.View(), &j.Task.Task, image, slices.Concat(image.ProcessOf(&stored)))
+		image := operate.OneOffImage{ProcessOf: img.Config.ProcessOf, Volumes: img.Config.Volumes}
+		err = operate.CheckOneOffProcess(j.cfg.Log.View(), &j.Task.Task, image, slices.Concat(image.ProcessOf(&stored)))
 	}
 	if err != nil {
 		return console.Pipes{}, &maskedError{err.Error(), runtime.ErrPermanent}

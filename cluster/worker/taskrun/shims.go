@@ -6,8 +6,8 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/disk/volumedirs"
 	"github.com/gitopsd/gitopsd/cluster/runtime"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/migration"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -19,7 +19,7 @@ import (
 func (j *Job) shimGroup(c *manifest.Container, img runtime.Image, mounts []runtime.HostMount) string {
 	t := &j.Task
 	hasDevices := c.Privileged || len(c.Devices)+len(c.CDIDevices) > 0
-	if t.Spec.Exclusive || hasDevices || isProxy(&t.Spec) || reconcile.IsDatabase(j.cfg.Log.View(), t.Key(), &t.Spec) {
+	if t.Spec.Exclusive || hasDevices || isProxy(&t.Spec) || migration.IsDatabase(j.cfg.Log.View(), t.Key(), &t.Spec) {
 		return ""
 	}
 	disk, isLocal := j.furtherDisk(mounts)
@@ -42,7 +42,7 @@ func (j *Job) shimGroup(c *manifest.Container, img runtime.Image, mounts []runti
 // isProxy reports whether many sites may depend on a service.
 func isProxy(spec *manifest.Service) bool {
 	isWebPort := func(p manifest.Port) bool { return p.Published == 80 || p.Published == 443 }
-	return spec.UsesDockerAPI() || reconcile.IsPlainProxy(spec) || slices.ContainsFunc(spec.Ports, isWebPort)
+	return spec.UsesDockerAPI() || migration.IsPlainProxy(spec) || slices.ContainsFunc(spec.Ports, isWebPort)
 }
 
 func (j *Job) alwaysRestarts(c *manifest.Container) bool {

@@ -11,9 +11,9 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/disk/writablemount"
 	"github.com/gitopsd/gitopsd/cluster/runtime"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/team"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -164,7 +164,7 @@ func (j *Job) recordFirstWrite(ctx context.Context, key writablemount.Key) {
 func (h *Host) RecordWorkCopy(ctx context.Context, view *state.View, s writablemount.Status) error {
 	vol := s.Volume(h.cfg.Node)
 	vol.Unwritten = len(s.Written) == 0
-	item := reconcile.RecordWorkCopy(view, vol, s.WasRecorded)
+	item := volumes.RecordWorkCopy(view, vol, s.WasRecorded)
 	if len(item) > 0 {
 		if err := h.cfg.Log.Report(ctx, []state.Item{item}, nil); err != nil {
 			return err

@@ -14,8 +14,8 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/disk/volume"
 	"github.com/gitopsd/gitopsd/cmd/internal/await"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -176,7 +176,7 @@ func (a *Adoption) start(ctx context.Context) error {
 
 func (a *Adoption) awaitDeployed(ctx context.Context, stack string) error {
 	progressed := time.Now()
-	return await.Verdict(ctx, a.Client, stack, func(s reconcile.StackStatus, verdict api.Verdict) (string, error) {
+	return await.Verdict(ctx, a.Client, stack, func(s status.StackStatus, verdict api.Verdict) (string, error) {
 		isDone, warning := startResult(verdict)
 		if warning != "" {
 			a.Logf("warning: %s", warning)
@@ -213,15 +213,15 @@ func startResult(v api.Verdict) (isDone bool, warning string) {
 }
 
 // hasCrashLoop also covers jobs, whose retries do not stall a stack.
-func hasCrashLoop(s reconcile.ServiceStatus) bool {
+func hasCrashLoop(s status.ServiceStatus) bool {
 	const minFailures = 3
-	return slices.ContainsFunc(s.Tasks, func(t reconcile.TaskStatus) bool {
+	return slices.ContainsFunc(s.Tasks, func(t status.TaskStatus) bool {
 		return t.Report.Failures >= minFailures && !t.Report.Ready()
 	})
 }
 
-func hasFailedTask(s reconcile.ServiceStatus) bool {
-	return slices.ContainsFunc(s.Tasks, func(t reconcile.TaskStatus) bool {
+func hasFailedTask(s status.ServiceStatus) bool {
+	return slices.ContainsFunc(s.Tasks, func(t status.TaskStatus) bool {
 		return t.Report.Phase == state.PhaseFailed
 	})
 }

@@ -12,9 +12,9 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cmd/internal/await"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -22,7 +22,7 @@ import (
 
 // hasRunOnlyJobs reports whether a stack still waits for the jobs that precede all its other services. No client
 // has written to its data, and a failed migration may have damaged it.
-func hasRunOnlyJobs(s reconcile.StackStatus) bool {
+func hasRunOnlyJobs(s status.StackStatus) bool {
 	hasJob := false
 	for _, service := range s.Services {
 		isJob := service.Schedule == nil && (service.Mode == manifest.ReplicatedJob || service.Mode == manifest.GlobalJob)
@@ -31,11 +31,11 @@ func hasRunOnlyJobs(s reconcile.StackStatus) bool {
 		}
 		hasJob = hasJob || (isJob && len(service.Tasks) > 0)
 	}
-	return hasJob && s.Outcome.Kind != state.Deployed && s.Health != reconcile.Suspended
+	return hasJob && s.Outcome.Kind != state.Deployed && s.Health != status.Suspended
 }
 
 // mayHaveServed reports false only for a task that has never started, and that a dependency keeps from starting.
-func mayHaveServed(t reconcile.TaskStatus) bool {
+func mayHaveServed(t status.TaskStatus) bool {
 	return t.Report.StartedUnix != 0 || t.Report.Attempt > 1 || !t.Report.Reason.Is(catalog.ClassDependency)
 }
 
@@ -46,7 +46,7 @@ func (a *Adoption) awaitFirstReports(ctx context.Context, stacks []string) {
 	defer cancel()
 	early := []state.Phase{state.PhasePending, state.PhasePulling, state.PhaseCreated}
 	for _, stack := range stacks { // after the limit, such a task counts as started
-		_ = await.Stack(ctx, a.Client, stack, func(s reconcile.StackStatus) (string, error) {
+		_ = await.Stack(ctx, a.Client, stack, func(s status.StackStatus) (string, error) {
 			for _, service := range s.Services {
 				for _, t := range service.Tasks {
 					if slices.Contains(early, t.Report.Phase) && t.Report.Reason.ID == "" {
@@ -61,7 +61,7 @@ func (a *Adoption) awaitFirstReports(ctx context.Context, stacks []string) {
 
 // filterStacks returns the stacks whose status meets a condition.
 func (a *Adoption) filterStacks(
-	ctx context.Context, stacks []string, keep func(reconcile.StackStatus) bool,
+	ctx context.Context, stacks []string, keep func(status.StackStatus) bool,
 ) (kept []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, a.Timeout)
 	defer cancel()

@@ -6,20 +6,20 @@ import (
 	"os"
 	"strings"
 
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 )
 
 // This file handles an adoption that was killed after it had started stacks. They run on, and take writes.
 
-func isDeployed(s reconcile.StackStatus) bool { return s.Outcome.Kind == state.Deployed }
+func isDeployed(s status.StackStatus) bool { return s.Outcome.Kind == state.Deployed }
 
 // finishInterrupted records each killed adoption as finished if all its stacks were deployed. The caller holds the lock.
 func (a *Adoption) finishInterrupted(ctx context.Context) error {
 	unfinished, err := a.findJournals(unfinishedSuffix)
 	for _, j := range unfinished {
-		running, err := a.filterStacks(ctx, j.Stacks, func(s reconcile.StackStatus) bool {
-			return isDeployed(s) && s.Health != reconcile.Suspended
+		running, err := a.filterStacks(ctx, j.Stacks, func(s status.StackStatus) bool {
+			return isDeployed(s) && s.Health != status.Suspended
 		})
 		if len(running) == len(j.Stacks) && !j.Returned && len(j.Restart) > 0 { // older journals lack the way back
 			a.Logf("the interrupted adoption of %s has succeeded", strings.Join(j.Stacks, ", "))
@@ -75,8 +75,8 @@ func (a *Adoption) mayRun(ctx context.Context, j *journal) bool {
 	if !j.RecordsStart || !j.Started.IsZero() {
 		return true
 	}
-	started, err := a.filterStacks(ctx, j.Stacks, func(s reconcile.StackStatus) bool {
-		return s.Health != reconcile.Suspended || checkStopped(s) != nil
+	started, err := a.filterStacks(ctx, j.Stacks, func(s status.StackStatus) bool {
+		return s.Health != status.Suspended || checkStopped(s) != nil
 	})
 	return err != nil || len(started) > 0
 }

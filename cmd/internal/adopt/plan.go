@@ -16,7 +16,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/disk/volume"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -171,7 +171,7 @@ func (p *plan) addMount(c container, m mount, target api.ContainerLayout) error 
 func anonymousVolume(dataRoot, stack string, c container, m mount, service string) api.MountLayout {
 	declared := manifest.Mount{Kind: manifest.MountAnonymous, Target: filepath.Clean(m.Destination)}
 	record := state.Volume{
-		Name: reconcile.VolumeName(stack, c.service(), c.slot(), declared),
+		Name: data.VolumeName(stack, c.service(), c.slot(), declared),
 		Kind: declared.Kind, Stack: stack, Service: service, Slot: c.slot(), Own: true,
 	}
 	return api.MountLayout{Path: volume.Dir(dataRoot, "", record), Volume: &record}

@@ -11,8 +11,8 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cmd/internal/await"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -160,24 +160,24 @@ func (a *Adoption) sync(ctx context.Context, source, approve string) error {
 }
 
 // explain returns the most important reason that is not the stop itself.
-func explain(s reconcile.StackStatus) string {
+func explain(s status.StackStatus) string {
 	if i := slices.IndexFunc(s.Reasons, func(r state.Reason) bool { return r.ID != api.ReasonStopped }); i >= 0 {
 		return s.Reasons[i].Message
 	}
 	return "see `gitopsctl status`"
 }
 
-func (a *Adoption) awaitAccepted(ctx context.Context, m *move) (status reconcile.StackStatus, err error) {
+func (a *Adoption) awaitAccepted(ctx context.Context, m *move) (st status.StackStatus, err error) {
 	ctx, cancel := context.WithTimeout(ctx, a.Timeout)
 	defer cancel()
 	const acceptTime = 10 * time.Second // a worker sees a new stack later than the approval of its commit
 	began := time.Now()
-	err = await.Stack(ctx, a.Client, m.stack, func(s reconcile.StackStatus) (string, error) {
-		status = s
+	err = await.Stack(ctx, a.Client, m.stack, func(s status.StackStatus) (string, error) {
+		st = s
 		if s.Name == "" && time.Since(began) < acceptTime {
 			return "it has not been accepted", nil
 		}
-		if s.Name == "" || s.Sync == reconcile.Blocked || s.Sync == reconcile.Failed {
+		if s.Name == "" || s.Sync == status.Blocked || s.Sync == status.Failed {
 			return "", fmt.Errorf("stack %s cannot be deployed: %s", m.stack, explain(s))
 		}
 		if err := a.loadLayout(ctx, m); err != nil || m.layout.Current {
@@ -185,7 +185,7 @@ func (a *Adoption) awaitAccepted(ctx context.Context, m *move) (status reconcile
 		}
 		return explain(s), nil
 	})
-	return status, err
+	return st, err
 }
 
 func (a *Adoption) checkDependencies(ctx context.Context) error {

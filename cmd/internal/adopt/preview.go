@@ -10,8 +10,9 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/disk/volume"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/compose"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -211,25 +212,25 @@ func writtenPath(rendered, dir, source string) string {
 }
 
 func (m *move) describeMount(c container, at mount, declared manifest.Mount) Data {
-	data := Data{Name: cmp.Or(at.Name, at.Source), Kind: "external"}
+	copied := Data{Name: cmp.Or(at.Name, at.Source), Kind: "external"}
 	if m.project.volumes[at.Name].isDirectory() {
-		data.Kind = "volume"
+		copied.Kind = "volume"
 	} else if isWithin(at.Source, m.project.dir) {
-		data.Kind = "path"
+		copied.Kind = "path"
 	}
 	switch {
-	case data.Kind == "volume" && (anonymousName.MatchString(at.Name) || declared.Kind == manifest.MountAnonymous):
-		data.Action = Copy
-		data.Destination = anonymousVolume(m.layout.DataRoot, m.stack, c, at, c.service()).Path
-	case declared.Kind == manifest.MountBind || (at.Type == "volume" && data.Kind != "volume"):
-		data.Action = InPlace
+	case copied.Kind == "volume" && (anonymousName.MatchString(at.Name) || declared.Kind == manifest.MountAnonymous):
+		copied.Action = Copy
+		copied.Destination = anonymousVolume(m.layout.DataRoot, m.stack, c, at, c.service()).Path
+	case declared.Kind == manifest.MountBind || (at.Type == "volume" && copied.Kind != "volume"):
+		copied.Action = InPlace
 	case declared.Kind == manifest.MountContent && !declared.Seed:
-		data.Action = FromGit
+		copied.Action = FromGit
 	case declared.Kind != "":
-		record := state.Volume{Name: reconcile.VolumeName(m.stack, "", 0, declared), Kind: declared.Kind, Stack: m.stack}
-		data.Action, data.Destination = Copy, volume.Dir(m.layout.DataRoot, m.local.Stack.DataRoot, record)
+		record := state.Volume{Name: data.VolumeName(m.stack, "", 0, declared), Kind: declared.Kind, Stack: m.stack}
+		copied.Action, copied.Destination = Copy, volume.Dir(m.layout.DataRoot, m.local.Stack.DataRoot, record)
 	}
-	return data
+	return copied
 }
 
 // pathsInPlace returns the host paths that must not be copied: those that another project or stack
@@ -321,7 +322,7 @@ func (o *offers) load(ctx context.Context) error {
 		}
 		o.added[s.Name] = map[string]bool{}
 		for _, step := range planned.Steps {
-			isKnown := func(s reconcile.StackStatus) bool { return s.Name == step.Stack }
+			isKnown := func(s status.StackStatus) bool { return s.Name == step.Stack }
 			if step.Stack != "" && !slices.ContainsFunc(o.status.Stacks, isKnown) {
 				o.added[s.Name][step.Stack] = true
 			}
@@ -336,7 +337,7 @@ func (o *offers) load(ctx context.Context) error {
 // findStack sets the stack of a project and its source. It plans the sources only if no accepted stack fits.
 func (o *offers) findStack(ctx context.Context, m *move) error {
 	m.stack = cmp.Or(o.Stack, o.matcher.stackFor(m.name, m.project.dir))
-	isAccepted := slices.ContainsFunc(o.status.Stacks, func(s reconcile.StackStatus) bool { return s.Name == m.stack })
+	isAccepted := slices.ContainsFunc(o.status.Stacks, func(s status.StackStatus) bool { return s.Name == m.stack })
 	if fits := isAccepted && o.matcher.checkNode(m.stack) == nil; !fits && o.added == nil {
 		if err := o.load(ctx); err != nil {
 			return err
@@ -388,9 +389,9 @@ func (o *offers) approveFirstCommits() {
 	}
 }
 
-func checkStopped(stack reconcile.StackStatus) error {
+func checkStopped(stack status.StackStatus) error {
 	for _, service := range stack.Services {
-		if slices.ContainsFunc(service.Tasks, func(t reconcile.TaskStatus) bool { return !t.Over() }) {
+		if slices.ContainsFunc(service.Tasks, func(t status.TaskStatus) bool { return !t.Over() }) {
 			return fmt.Errorf("stack %s already runs under gitopsd; run `gitopsctl stop %[1]s` first", stack.Name)
 		}
 	}

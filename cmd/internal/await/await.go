@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 )
 
 const pollInterval = 200 * time.Millisecond
@@ -25,20 +25,20 @@ func Sleep(ctx context.Context, d time.Duration) bool {
 
 // Condition returns what is still pending, or "" when the wait is over. An error ends the wait. The
 // status of a stack that does not exist is zero.
-type Condition func(reconcile.StackStatus) (pending string, err error)
+type Condition func(status.StackStatus) (pending string, err error)
 
 // Stack polls a stack until the condition is met. If ctx ends first, the error names what was pending.
 func Stack(ctx context.Context, c *api.Client, stack string, check Condition) error {
-	return Verdict(ctx, c, stack, func(s reconcile.StackStatus, _ api.Verdict) (string, error) { return check(s) })
+	return Verdict(ctx, c, stack, func(s status.StackStatus, _ api.Verdict) (string, error) { return check(s) })
 }
 
 // Verdict is like [Stack], for a condition that also depends on the stack's verdict.
-func Verdict(ctx context.Context, c *api.Client, stack string, check func(reconcile.StackStatus, api.Verdict) (string, error)) error {
+func Verdict(ctx context.Context, c *api.Client, stack string, check func(status.StackStatus, api.Verdict) (string, error)) error {
 	for pending := "the daemon has not responded"; ; {
-		status, err := c.Status(ctx, stack)
+		st, err := c.Status(ctx, stack)
 		isTransient := errors.Is(err, api.ErrGone) || ctx.Err() != nil
 		if err == nil || api.KindOf(err) == api.NotFound {
-			pending, err = check(append(status.Stacks, reconcile.StackStatus{})[0], status.VerdictOf(stack))
+			pending, err = check(append(st.Stacks, status.StackStatus{})[0], st.VerdictOf(stack))
 			if pending == "" || err != nil {
 				return err
 			}
@@ -53,7 +53,7 @@ func Verdict(ctx context.Context, c *api.Client, stack string, check func(reconc
 
 // Stopped waits until no task of a service is left running. An empty service means all.
 func Stopped(ctx context.Context, c *api.Client, stack, service string) error {
-	return Stack(ctx, c, stack, func(status reconcile.StackStatus) (string, error) {
+	return Stack(ctx, c, stack, func(status status.StackStatus) (string, error) {
 		for _, s := range status.Services {
 			for _, t := range s.Tasks {
 				hasEnded := t.Over() && t.Desired != state.DesiredStop

@@ -14,7 +14,7 @@ import (
 	"unicode"
 
 	"github.com/gitopsd/gitopsd/policy"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/sync/compose"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -115,7 +115,7 @@ func proposeIncludes(settings string, stacks []compose.StackSurvey) string {
 		for c := range containersOf(&stacks[i]) {
 			for _, m := range c.Mounts {
 				isData := m.Kind == manifest.MountBind && manifest.Mount{Kind: m.Kind, Source: m.Source}.Local() &&
-					!m.Shared && !reconcile.IsSystemPath(m.Source)
+					!m.Shared && !data.IsSystem(m.Source)
 				if isData && m.ReadOnly {
 					read = append(read, m.Source)
 				} else if isData {

@@ -16,8 +16,8 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cmd/internal/await"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 )
 
 // This file holds the test deployment: its image, its stack, and what must work once it runs.
@@ -69,7 +69,7 @@ const DeployCheck = "deployment"
 func Verify(ctx context.Context, c *api.Client, keeper string, port int) Result {
 	const openFirewall = "let the host's firewall accept traffic from and to gitopsd's bridges; see the hosts guide"
 	var client string
-	err := await.Stack(ctx, c, "check", func(stack reconcile.StackStatus) (string, error) {
+	err := await.Stack(ctx, c, "check", func(stack status.StackStatus) (string, error) {
 		for _, s := range stack.Services {
 			for _, t := range s.Tasks {
 				if s.Name == "client" {

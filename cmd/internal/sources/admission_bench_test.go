@@ -13,6 +13,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster"
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
 	"github.com/gitopsd/gitopsd/cluster/network"
 	"github.com/gitopsd/gitopsd/cluster/store"
 	"github.com/gitopsd/gitopsd/cluster/store/blob"
@@ -139,7 +140,7 @@ func newFleet(b *testing.B, stacks int, filesOf func(i, version int) repo.Files)
 // unwatched does not poll, so that all the work happens within the timed sync.
 type unwatched struct{ *Sources }
 
-func (unwatched) Run(context.Context, func(context.Context, cluster.Tip) error) error { return nil }
+func (unwatched) Run(context.Context, func(context.Context, admission.Tip) error) error { return nil }
 
 func (f *fleet) operate(b *testing.B, op api.Operation) {
 	op.ID = api.NewRequestID()

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/gitopsd/gitopsd/cluster"
+	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
 	"github.com/gitopsd/gitopsd/cmd/internal/formats"
 	"github.com/gitopsd/gitopsd/fixtures/repo"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -43,7 +43,7 @@ func TestWorkTreeAndCommitRenderAlike(t *testing.T) {
 			files["shop/conf/"+name] = "text"
 		}
 		commit := remote.Apply(repo.Change{Files: files, Replace: true})
-		src := cluster.Source{Source: state.Source{Name: "apps", URL: remote.Dir()}}
+		src := admission.Source{Source: state.Source{Name: "apps", URL: remote.Dir()}}
 		daemon, err := s.Load(t.Context(), src, manifest.Revision{Ref: repo.Main, Commit: commit})
 		if err != nil {
 			t.Fatal(err)

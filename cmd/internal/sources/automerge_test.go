@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
 	"github.com/gitopsd/gitopsd/cluster/deploy/forge"
 )
 
@@ -72,7 +73,7 @@ func mergeOnGitHub(t *testing.T, protection fakeProtection) (state string, err e
 	f.servePulls(mux, nil)
 	f.serveMerges(mux, func(*fakePull) string { return "merge" })
 	server := httptest.NewServer(mux)
-	var source forge.Source
+	var source admission.Source
 	source.URL = server.URL + "/o/r.git"
 	source.Credentials.Forge = (&api.ForgeSpec{Kind: "github", Token: "token"}).Encode()
 	client, err := forge.New(source)

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/gitopsd/gitopsd/cluster"
+	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
 	"github.com/gitopsd/gitopsd/cluster/deploy/forge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -20,7 +20,7 @@ const (
 
 // FindPassed returns the newest revision from seen to tip that is known to have passed its checks, and why tip has not.
 func (s *Sources) FindPassed(
-	ctx context.Context, src cluster.Source, seen, tip manifest.Revision,
+	ctx context.Context, src admission.Source, seen, tip manifest.Revision,
 ) (manifest.Revision, state.Reason) {
 	why := s.readChecks(ctx, src, tip)
 	switch {
@@ -43,7 +43,7 @@ func (s *Sources) FindPassed(
 }
 
 // readChecks returns why a revision has not passed. A skipped check passes, unless a stack needs the commit's own image.
-func (s *Sources) readChecks(ctx context.Context, src cluster.Source, rev manifest.Revision) state.Reason {
+func (s *Sources) readChecks(ctx context.Context, src admission.Source, rev manifest.Revision) state.Reason {
 	client, err := forgeClient(src)
 	if err != nil {
 		return state.Reason{ID: state.ReasonCheckUnknown, Message: err.Error()}
@@ -60,7 +60,7 @@ func (s *Sources) readChecks(ctx context.Context, src cluster.Source, rev manife
 }
 
 // ChecksWarning returns why new commits of a source may wait in vain, or the zero reason.
-func (s *Sources) ChecksWarning(ctx context.Context, src cluster.Source) state.Reason {
+func (s *Sources) ChecksWarning(ctx context.Context, src admission.Source) state.Reason {
 	if src.WaitFor == "" {
 		return state.Reason{}
 	}

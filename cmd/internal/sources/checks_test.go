@@ -15,7 +15,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/fixtures/repo"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -200,7 +200,7 @@ func TestSkipChecksReleasesOneCommit(t *testing.T) {
 
 	c.repo.Set("refs/heads/main", first)
 	c.operate(api.Operation{Kind: api.OpSync, Source: "apps", SkipChecks: true})
-	if s := c.stored(); s.Accepted.Commit != failed || len(s.Waiting) != 1 || s.Waiting[0].ID != reconcile.ReasonRewind {
+	if s := c.stored(); s.Accepted.Commit != failed || len(s.Waiting) != 1 || s.Waiting[0].ID != accept.ReasonRewind {
 		t.Errorf("a rewind without checks: %+v", s)
 	}
 }
@@ -315,7 +315,7 @@ func TestTagRange(t *testing.T) {
 
 	c.repo.DeleteRef("refs/tags/v1.12")
 	c.expectSync("", other)
-	if s := c.stored(); len(s.Waiting) != 1 || s.Waiting[0].ID != reconcile.ReasonRewind {
+	if s := c.stored(); len(s.Waiting) != 1 || s.Waiting[0].ID != accept.ReasonRewind {
 		t.Errorf("without the newest tag, it waits for %v", s.Waiting)
 	}
 	_, err = c.change("tag-range", api.SourceSpec{TagRange: "~1.11.0-0"})
@@ -336,7 +336,7 @@ func TestTagRangeVerifiesTheTag(t *testing.T) {
 	c.expectSync("", signed)
 	c.repo.TagObject("v1.1.0", c.pushWith("success"))
 	c.expectSync("", signed)
-	if s := c.stored(); len(s.Waiting) != 1 || s.Waiting[0].ID != reconcile.ReasonUnsigned {
+	if s := c.stored(); len(s.Waiting) != 1 || s.Waiting[0].ID != accept.ReasonUnsigned {
 		t.Errorf("an unsigned tag waits for %v", s.Waiting)
 	}
 }

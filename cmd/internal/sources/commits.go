@@ -4,9 +4,9 @@ import (
 	"context"
 	"time"
 
-	"github.com/gitopsd/gitopsd/cluster"
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
+	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
 	"github.com/gitopsd/gitopsd/cmd/internal/await"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/git"
@@ -64,6 +64,6 @@ func (s *Sources) awaitSummary(ctx context.Context, source state.Source, commit 
 }
 
 // FindAncestors returns the commits with a prefix that are reachable from tip.
-func (s *Sources) FindAncestors(ctx context.Context, src cluster.Source, tip, prefix string) ([]string, error) {
+func (s *Sources) FindAncestors(ctx context.Context, src admission.Source, tip, prefix string) ([]string, error) {
 	return s.store.FindAncestors(ctx, spec(src), tip, prefix)
 }

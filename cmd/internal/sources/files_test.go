@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/gitopsd/gitopsd/cluster"
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
 	"github.com/gitopsd/gitopsd/cluster/deploy/forge"
 	"github.com/gitopsd/gitopsd/fixtures/repo"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -38,7 +38,7 @@ secrets:
 	defer s.Close()
 	push := func(files repo.Files) string {
 		rev := manifest.Revision{Ref: repo.Main, Commit: r.Commit("change", files)}
-		if _, err := s.Load(t.Context(), cluster.Source{Source: source}, rev); err != nil {
+		if _, err := s.Load(t.Context(), admission.Source{Source: source}, rev); err != nil {
 			t.Fatal(err)
 		}
 		return rev.Commit
@@ -86,7 +86,7 @@ secrets:
 }
 
 func TestOnlyAReadableFileOnABranchHasAnEditor(t *testing.T) {
-	var src forge.Source
+	var src admission.Source
 	src.URL = "https://github.com/o/r.git"
 	for _, c := range []struct {
 		tag      string

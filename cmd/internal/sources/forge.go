@@ -8,8 +8,8 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/gitopsd/gitopsd/cluster"
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
 	"github.com/gitopsd/gitopsd/cluster/deploy/forge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/git"
@@ -38,10 +38,10 @@ type cachedClient struct {
 	forge.Client
 	url         string
 	plainHTTP   bool
-	credentials cluster.Credentials
+	credentials admission.Credentials
 }
 
-func forgeClient(src cluster.Source) (forge.Client, error) {
+func forgeClient(src admission.Source) (forge.Client, error) {
 	stored, _ := forgeClients.Load(src.Name)
 	c, ok := stored.(cachedClient)
 	if ok && c.url == src.URL && c.plainHTTP == src.PlainHTTP && c.credentials == src.Credentials {
@@ -55,7 +55,7 @@ func forgeClient(src cluster.Source) (forge.Client, error) {
 }
 
 // tokenIssuer lets a source without a token of its own fetch with the forge's credentials.
-func tokenIssuer(src cluster.Source) git.TokenIssuer {
+func tokenIssuer(src admission.Source) git.TokenIssuer {
 	if src.Credentials.Forge == "" || src.Credentials.Token != "" {
 		return nil
 	}
@@ -66,14 +66,14 @@ func tokenIssuer(src cluster.Source) git.TokenIssuer {
 }
 
 // Check also validates the forge settings.
-func (r *Reviews) Check(src cluster.Source) error {
+func (r *Reviews) Check(src admission.Source) error {
 	if err := checkForge(src); err != nil {
 		return fmt.Errorf("source %s: %w", src.Name, err)
 	}
 	return r.Sources.Check(src)
 }
 
-func checkForge(src cluster.Source) error {
+func checkForge(src admission.Source) error {
 	settings := forge.Settings(src)
 	previews, quota := settings.Previews, settings.Previews.Quota
 	if settings.SigningKey != "" {
@@ -108,7 +108,7 @@ func checkForge(src cluster.Source) error {
 }
 
 // Test also checks the credentials and permissions on the forge.
-func (r *Reviews) Test(ctx context.Context, src cluster.Source) (api.SourceReport, error) {
+func (r *Reviews) Test(ctx context.Context, src admission.Source) (api.SourceReport, error) {
 	report, err := r.Sources.Test(ctx, src)
 	if err != nil || !report.OK() || src.Credentials.Forge+src.WaitFor == "" {
 		return report, err
@@ -130,7 +130,7 @@ func (r *Reviews) Test(ctx context.Context, src cluster.Source) (api.SourceRepor
 	return report, nil
 }
 
-func testForge(ctx context.Context, src cluster.Source, rules manifest.Automation) (string, error) {
+func testForge(ctx context.Context, src admission.Source, rules manifest.Automation) (string, error) {
 	if err := checkForge(src); err != nil || forge.Settings(src).Kind == "" {
 		return "none", err
 	}

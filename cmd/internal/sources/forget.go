@@ -5,16 +5,16 @@ import (
 	"slices"
 	"time"
 
-	"github.com/gitopsd/gitopsd/cluster"
+	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
 )
 
 // forgetTimeout limits the wait for a repository that is being read, because the leader waits too.
 const forgetTimeout = time.Second
 
 // setRepositories records the repositories in use. The caller holds mu.
-func (s *Sources) setRepositories(list []cluster.Source) {
+func (s *Sources) setRepositories(list []admission.Source) {
 	for _, old := range s.repositories {
-		isUsed := slices.ContainsFunc(list, func(src cluster.Source) bool { return src.URL == old.URL })
+		isUsed := slices.ContainsFunc(list, func(src admission.Source) bool { return src.URL == old.URL })
 		s.hasUnused = s.hasUnused || !isUsed
 	}
 	s.repositories = nil

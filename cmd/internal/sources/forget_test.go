@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/gitopsd/gitopsd/cluster"
+	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
 	"github.com/gitopsd/gitopsd/fixtures/repo"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -19,10 +19,10 @@ func TestRemovedSourceLeavesNoObjects(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer s.Close()
-	var all []cluster.Source
+	var all []admission.Source
 	for _, name := range []string{"a", "b"} {
 		r := repo.New(t, filepath.Join(t.TempDir(), "apps.git"))
-		src := cluster.Source{Source: state.Source{Name: name, URL: r.Dir()}}
+		src := admission.Source{Source: state.Source{Name: name, URL: r.Dir()}}
 		revision := manifest.Revision{Ref: repo.Main, Commit: r.CommitTree(r.Tree(), "empty", nil)}
 		if _, err := s.Load(t.Context(), src, revision); err != nil {
 			t.Fatal(err)

@@ -12,10 +12,10 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/gitopsd/gitopsd/cluster"
+	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
 	"github.com/gitopsd/gitopsd/cmd/internal/formats"
 	"github.com/gitopsd/gitopsd/policy"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/git"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -25,8 +25,8 @@ import (
 // previewTree names the work tree in which refs other than the followed one are rendered.
 func previewTree(source string) string { return source + "/preview" }
 
-// Load implements cluster.Sources. A revision without a commit is a preview of rev.Ref.
-func (s *Sources) Load(ctx context.Context, src cluster.Source, rev manifest.Revision) (*cluster.Loaded, error) {
+// Load implements admission.Sources. A revision without a commit is a preview of rev.Ref.
+func (s *Sources) Load(ctx context.Context, src admission.Source, rev manifest.Revision) (*admission.Loaded, error) {
 	s.loading.RLock()
 	defer s.loading.RUnlock()
 	sp, tip, tree := spec(src), s.tipOf(src.Name, rev), src.Name
@@ -43,16 +43,16 @@ func (s *Sources) Load(ctx context.Context, src cluster.Source, rev manifest.Rev
 	if src.TagRange != "" {
 		src.Tag = tip.Ref
 	}
-	var loaded *cluster.Loaded
+	var loaded *admission.Loaded
 	err := s.store.Visit(ctx, tree, sp, tip, func(co *git.Checkout) (err error) {
-		loaded, err = renderFetching(ctx, co, func() (*cluster.Loaded, error) { return s.render(ctx, src, co) })
+		loaded, err = renderFetching(ctx, co, func() (*admission.Loaded, error) { return s.render(ctx, src, co) })
 		if err == nil && rev.Commit != "" {
 			s.rememberOrigins(loaded.Bundle, co.Submodules())
 		}
 		return err
 	})
 	if why, bad := unsigned(err); bad {
-		return &cluster.Loaded{Bundle: &manifest.Bundle{Source: src.Name, Revision: revision(tip)}, Unsigned: why}, nil
+		return &admission.Loaded{Bundle: &manifest.Bundle{Source: src.Name, Revision: revision(tip)}, Unsigned: why}, nil
 	}
 	return loaded, err
 }
@@ -67,7 +67,7 @@ func (s *Sources) tipOf(source string, rev manifest.Revision) git.Tip {
 	return git.Tip{Ref: rev.Ref, Commit: rev.Commit}
 }
 
-func (s *Sources) render(ctx context.Context, src cluster.Source, co *git.Checkout) (*cluster.Loaded, error) {
+func (s *Sources) render(ctx context.Context, src admission.Source, co *git.Checkout) (*admission.Loaded, error) {
 	if src.Policy {
 		return loadPolicy(src, co), nil
 	}
@@ -118,7 +118,7 @@ func (s *Sources) render(ctx context.Context, src cluster.Source, co *git.Checko
 		}
 		return co.Open(context.WithoutCancel(ctx), ref.Path) // may be called after Load; the store sets a deadline
 	}
-	return &cluster.Loaded{Bundle: b, Open: open, Read: func(ref manifest.BlobRef) ([]byte, error) {
+	return &admission.Loaded{Bundle: b, Open: open, Read: func(ref manifest.BlobRef) ([]byte, error) {
 		r, err := open(ref)
 		if err != nil {
 			return nil, err
@@ -146,7 +146,7 @@ func isBelowMount(b *manifest.Bundle, file string) bool {
 }
 
 // loadPolicy reads a policy source. What is wrong with it is a problem of its revision.
-func loadPolicy(src cluster.Source, co *git.Checkout) *cluster.Loaded {
+func loadPolicy(src admission.Source, co *git.Checkout) *admission.Loaded {
 	b := &manifest.Bundle{Source: src.Name, Revision: manifest.Revision{Ref: co.Ref, Commit: co.Commit}}
 	root, err := os.OpenRoot(filepath.Join(co.Dir, filepath.FromSlash(src.Path)))
 	if err == nil {
@@ -155,11 +155,11 @@ func loadPolicy(src cluster.Source, co *git.Checkout) *cluster.Loaded {
 		if rules, err = policy.LoadSource(root.FS()); err == nil {
 			b.Policy = policy.EncodeProposal(rules, root.FS())
 			b.Problems = policy.Notices(root.FS())
-			return &cluster.Loaded{Bundle: b, Policy: rules}
+			return &admission.Loaded{Bundle: b, Policy: rules}
 		}
 	}
-	b.Problems = policy.Problems(reconcile.ReasonBadPolicy, err)
-	return &cluster.Loaded{Bundle: b}
+	b.Problems = policy.Problems(accept.ReasonBadPolicy, err)
+	return &admission.Loaded{Bundle: b}
 }
 
 var fullCommit = regexp.MustCompile(`^[0-9a-f]{40}$`)
@@ -194,7 +194,7 @@ func (s *Sources) find(ctx context.Context, sp git.Spec, ref string) (git.Tip, e
 func unsigned(err error) (*state.Reason, bool) {
 	for _, r := range []git.Reason{git.Unsigned, git.UnknownSigner, git.BadSignature} {
 		if errors.Is(err, r) {
-			return &state.Reason{ID: reconcile.ReasonUnsigned, Message: err.Error()}, true
+			return &state.Reason{ID: accept.ReasonUnsigned, Message: err.Error()}, true
 		}
 	}
 	return nil, false

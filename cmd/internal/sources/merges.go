@@ -6,10 +6,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/gitopsd/gitopsd/cluster"
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
 	"github.com/gitopsd/gitopsd/cluster/deploy/forge"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/sync/git"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -20,7 +20,7 @@ import (
 const mergeWarningTimeout = 10 * time.Second
 
 // predictMerge returns the problems of the commit that the forge would create. If isFastForward, it creates none.
-func predictMerge(ctx context.Context, src cluster.Source) (problems []manifest.Problem, isFastForward bool, err error) {
+func predictMerge(ctx context.Context, src admission.Source) (problems []manifest.Problem, isFastForward bool, err error) {
 	if src.Verify == "" || forge.Settings(src).Kind == "" {
 		return nil, false, nil
 	}
@@ -56,12 +56,12 @@ func mergeProblems(signing forge.MergeSigning, verify git.Verify) []manifest.Pro
 
 func refusedMerge(why string) []manifest.Problem {
 	return []manifest.Problem{{
-		Severity: manifest.Error, Rule: reconcile.ReasonUnsigned, Message: "a merge would block the source: " + why,
+		Severity: manifest.Error, Rule: accept.ReasonUnsigned, Message: "a merge would block the source: " + why,
 	}}
 }
 
 // MergeWarning returns why a source may refuse the merges of its forge, or "".
-func (r *Reviews) MergeWarning(ctx context.Context, src cluster.Source) string {
+func (r *Reviews) MergeWarning(ctx context.Context, src admission.Source) string {
 	ctx, cancel := context.WithTimeout(ctx, mergeWarningTimeout)
 	defer cancel()
 	problems, _, err := predictMerge(ctx, src)

@@ -4,7 +4,7 @@ import (
 	"context"
 	"slices"
 
-	"github.com/gitopsd/gitopsd/cluster"
+	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
 	"github.com/gitopsd/gitopsd/sync/git"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -12,8 +12,8 @@ import (
 // renderFetching renders a checkout, and again after fetching the submodules and LFS files that the
 // rendering asked for. Only the stacks that use those are rendered twice.
 func renderFetching(
-	ctx context.Context, co *git.Checkout, render func() (*cluster.Loaded, error),
-) (*cluster.Loaded, error) {
+	ctx context.Context, co *git.Checkout, render func() (*admission.Loaded, error),
+) (*admission.Loaded, error) {
 	for {
 		loaded, err := render()
 		if err != nil {

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/gitopsd/gitopsd/cluster"
+	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
 	"github.com/gitopsd/gitopsd/fixtures/repo"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -42,14 +42,14 @@ func TestNestedSubmodulesAndLFS(t *testing.T) {
 			link("unused", strings.Repeat("1", 40)),
 		}
 	}
-	open := func() func(commit string) *cluster.Loaded {
+	open := func() func(commit string) *admission.Loaded {
 		s, err := Open(Config{Dir: t.TempDir()})
 		if err != nil {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { s.Close() })
-		return func(commit string) *cluster.Loaded {
-			src := cluster.Source{Source: state.Source{Name: "apps", URL: apps.Dir()}}
+		return func(commit string) *admission.Loaded {
+			src := admission.Source{Source: state.Source{Name: "apps", URL: apps.Dir()}}
 			loaded, err := s.Load(t.Context(), src, manifest.Revision{Ref: repo.Main, Commit: commit})
 			if err != nil {
 				t.Fatal(err)

@@ -26,6 +26,7 @@ import (
 	"github.com/santhosh-tekuri/jsonschema/v6"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
 	"github.com/gitopsd/gitopsd/cluster/deploy/forge"
 )
 
@@ -273,7 +274,7 @@ func TestAcceptanceGitHubFollowsOpenAPI(t *testing.T) {
 	}
 	appKey := pem.EncodeToMemory(&pem.Block{Type: "RSA PRIVATE KEY", Bytes: x509.MarshalPKCS1PrivateKey(key)})
 	for _, spec := range []api.ForgeSpec{{Kind: "github", Token: "token"}, {Kind: "github", AppID: "7", AppKey: string(appKey)}} {
-		var source forge.Source
+		var source admission.Source
 		source.URL = d.serve(t, newFakeGitHub(spec.AppID != "")) + "/o/r.git"
 		source.Credentials.Forge = spec.Encode()
 		c, err := forge.New(source)

@@ -11,11 +11,11 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/gitopsd/gitopsd/cluster"
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
 	"github.com/gitopsd/gitopsd/cluster/deploy/forge"
 	"github.com/gitopsd/gitopsd/cluster/deploy/pullrequest"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/git"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -39,12 +39,16 @@ type Reviews struct {
 }
 
 var (
+	_ admission.Pacer              = (*Reviews)(nil)
+	_ admission.CheckReader        = (*Reviews)(nil)
+	_ admission.AncestorFinder     = (*Reviews)(nil)
+	_ admission.MergeAdvisor       = (*Reviews)(nil)
 	_ pullrequest.SignatureChecker = (*Reviews)(nil)
 )
 
 // loadedSource is what the latest Load of a followed revision saw.
 type loadedSource struct {
-	cluster.Source
+	admission.Source
 	commit string
 	rules  manifest.Automation
 }
@@ -81,7 +85,7 @@ func hasSameContent(a, b *state.Source) bool {
 func (r *Reviews) storesDir() string { return filepath.Join(r.config.Dir, "reviews") }
 
 // open returns a source with its store for one purpose.
-func (r *Reviews) open(source, purpose string) (_ *Sources, _ cluster.Source, err error) {
+func (r *Reviews) open(source, purpose string) (_ *Sources, _ admission.Source, err error) {
 	r.stateMu.Lock()
 	defer r.stateMu.Unlock()
 	src, ok := r.latest[source]
@@ -170,8 +174,8 @@ func (r *Reviews) TakeTrigger(source string) bool {
 }
 
 // Follow leaves out preview sources, whose commit the reviewer chooses.
-func (r *Reviews) Follow(list []cluster.Source) error {
-	isPreview := func(s cluster.Source) bool { return api.IsPreviewSource(s.Name) }
+func (r *Reviews) Follow(list []admission.Source) error {
+	isPreview := func(s admission.Source) bool { return api.IsPreviewSource(s.Name) }
 	return r.Sources.Follow(slices.DeleteFunc(slices.Clone(list), isPreview))
 }
 
@@ -182,7 +186,7 @@ func (r *Reviews) Notify(source string) {
 }
 
 // Newest also triggers a poll of pull requests, so that a sync covers them.
-func (r *Reviews) Newest(ctx context.Context, src cluster.Source) (manifest.Revision, error) {
+func (r *Reviews) Newest(ctx context.Context, src admission.Source) (manifest.Revision, error) {
 	if api.IsPreviewSource(src.Name) {
 		preview, err := pullrequest.PreviewOf(r.view(), src.Name)
 		return preview.Revision(), err
@@ -192,15 +196,15 @@ func (r *Reviews) Newest(ctx context.Context, src cluster.Source) (manifest.Revi
 }
 
 // Relation allows a preview to follow a force push.
-func (r *Reviews) Relation(ctx context.Context, src cluster.Source, from, to string) (reconcile.Relation, error) {
+func (r *Reviews) Relation(ctx context.Context, src admission.Source, from, to string) (accept.Relation, error) {
 	if api.IsPreviewSource(src.Name) {
-		return reconcile.RelationForward, nil
+		return accept.RelationForward, nil
 	}
 	return r.Sources.Relation(ctx, src, from, to)
 }
 
 // Load isolates the stacks of a preview source, and remembers the rules of any other.
-func (r *Reviews) Load(ctx context.Context, src cluster.Source, rev manifest.Revision) (*cluster.Loaded, error) {
+func (r *Reviews) Load(ctx context.Context, src admission.Source, rev manifest.Revision) (*admission.Loaded, error) {
 	if api.IsPreviewSource(src.Name) {
 		return r.loadPreview(ctx, src)
 	}
@@ -222,7 +226,7 @@ func (r *Reviews) Load(ctx context.Context, src cluster.Source, rev manifest.Rev
 	return loaded, nil
 }
 
-func (r *Reviews) loadPreview(ctx context.Context, src cluster.Source) (*cluster.Loaded, error) {
+func (r *Reviews) loadPreview(ctx context.Context, src admission.Source) (*admission.Loaded, error) {
 	preview, err := pullrequest.PreviewOf(r.view(), src.Name)
 	if err != nil {
 		return nil, err
@@ -236,7 +240,7 @@ func (r *Reviews) loadPreview(ctx context.Context, src cluster.Source) (*cluster
 	values.OmitEncrypted, src.Values = true, &values
 	loaded, err := s.renderMerge(ctx, src, preview.Commit, preview.Commit)
 	if why, bad := unsigned(err); bad {
-		loaded = &cluster.Loaded{Bundle: &manifest.Bundle{}, Unsigned: why}
+		loaded = &admission.Loaded{Bundle: &manifest.Bundle{}, Unsigned: why}
 	} else if err != nil {
 		return nil, err
 	}
@@ -244,10 +248,10 @@ func (r *Reviews) loadPreview(ctx context.Context, src cluster.Source) (*cluster
 	return loaded, err
 }
 
-func (s *Sources) renderMerge(ctx context.Context, src cluster.Source, base, head string) (*cluster.Loaded, error) {
-	var loaded *cluster.Loaded
+func (s *Sources) renderMerge(ctx context.Context, src admission.Source, base, head string) (*admission.Loaded, error) {
+	var loaded *admission.Loaded
 	err := s.store.VisitMerge(ctx, src.Name, spec(src), base, head, func(co *git.Checkout) (err error) {
-		loaded, err = renderFetching(ctx, co, func() (*cluster.Loaded, error) { return s.render(ctx, src, co) })
+		loaded, err = renderFetching(ctx, co, func() (*admission.Loaded, error) { return s.render(ctx, src, co) })
 		return err
 	})
 	return loaded, err
@@ -268,7 +272,7 @@ func (r *Reviews) Merge(
 	src.Verify = "" // nothing runs, and it is the merge that must be signed
 	before, err := s.renderMerge(ctx, src, base, base)
 	if errors.Is(err, git.PathNotFound) {
-		before = &cluster.Loaded{Bundle: &manifest.Bundle{}}
+		before = &admission.Loaded{Bundle: &manifest.Bundle{}}
 	} else if err != nil {
 		return nil, nil, err
 	}
@@ -301,7 +305,7 @@ const (
 )
 
 // inlineNewFiles puts the content of changed files into the bundle, because no blob store has it before the merge.
-func inlineNewFiles(before *manifest.Bundle, after *cluster.Loaded) {
+func inlineNewFiles(before *manifest.Bundle, after *admission.Loaded) {
 	blobs, left := maps.Clone(after.Bundle.Blobs), int64(maxInlined)
 	for _, digest := range slices.Sorted(maps.Keys(blobs)) {
 		ref := blobs[digest]

@@ -16,6 +16,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster"
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
 	"github.com/gitopsd/gitopsd/cluster/deploy/pullrequest"
 	"github.com/gitopsd/gitopsd/cluster/deploy/writeback"
 	"github.com/gitopsd/gitopsd/cluster/secrets/values"
@@ -26,7 +27,6 @@ import (
 	"github.com/gitopsd/gitopsd/fixtures/repo"
 	"github.com/gitopsd/gitopsd/fixtures/wait"
 	"github.com/gitopsd/gitopsd/policy"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -316,7 +316,7 @@ func TestPreviewIsIsolatedLimitedAndRemoved(t *testing.T) {
 	f.push(p, idleStack("lax", productionKeys))
 	f.expect(p, "success", "<http://lax-pr-1.preview.test>")
 	e, _ := f.node.View().Stacks.Get("lax-pr-1")
-	stack, _ := reconcile.Rendered(f.node.View(), e.Value.Applied.Release)
+	stack, _ := f.node.View().Rendered(e.Value.Applied.Release)
 	for _, shared := range []string{"production", ":4321", `"network":"edge"`, `"secret":"db"`, `"name":"db"`} {
 		if spec := string(manifest.Canonical(stack)); strings.Contains(spec, shared) {
 			t.Errorf("the preview shares %s: %s", shared, spec)
@@ -395,7 +395,7 @@ func TestInvalidForgeSettings(t *testing.T) {
 		"signing key":      {SigningKey: "text"},
 		"RSA private key":  {Kind: "github", AppID: "1"},
 	} {
-		err := checkForge(cluster.SourceOf(api.SourceSpec{URL: "https://git.test/o/r", Forge: &spec}))
+		err := checkForge(admission.SourceOf(api.SourceSpec{URL: "https://git.test/o/r", Forge: &spec}))
 		if !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("%v, want %q", err, want)
 		}

@@ -16,9 +16,9 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/gitopsd/gitopsd/cluster"
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
+	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/git"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -44,7 +44,7 @@ type Config struct {
 	Downloads   render.Fetcher // of charts and remote bases; may be nil
 }
 
-// Sources implements [cluster.Sources] with Git and Compose.
+// Sources implements [admission.Sources] with Git and Compose.
 type Sources struct {
 	config  Config
 	store   *git.Store
@@ -56,7 +56,7 @@ type Sources struct {
 	mu      sync.Mutex
 	trees   []string           // names of the work trees of the followed sources
 	tips    map[string]git.Tip // the latest of each source; a revision lacks its tag object
-	tip     func(context.Context, cluster.Tip) error
+	tip     func(context.Context, admission.Tip) error
 	caches  map[string]*render.Cache // by source
 	invalid map[string]error         // why a source is not followed
 	news    chan struct{}            // signals a change of invalid
@@ -93,9 +93,9 @@ func Open(c Config) (*Sources, error) {
 func (s *Sources) Close() error { return s.store.Close() }
 
 // Validate checks the settings of a source without using the disk or the network.
-func Validate(src cluster.Source) error { return spec(src).Check() }
+func Validate(src admission.Source) error { return spec(src).Check() }
 
-func spec(src cluster.Source) git.Spec {
+func spec(src admission.Source) git.Spec {
 	return git.Spec{
 		Name: src.Name, URL: src.URL, Branch: src.Branch, Tag: src.Tag, TagRange: src.TagRange, Path: src.Path,
 		Interval: time.Duration(src.Interval), PlainHTTP: src.PlainHTTP,
@@ -113,8 +113,8 @@ func fetchedSpec(src state.Source) git.Spec {
 	return git.Spec{Name: src.Name, URL: src.URL, PlainHTTP: true}
 }
 
-// Run implements cluster.Sources.
-func (s *Sources) Run(ctx context.Context, tip func(context.Context, cluster.Tip) error) error {
+// Run implements admission.Sources.
+func (s *Sources) Run(ctx context.Context, tip func(context.Context, admission.Tip) error) error {
 	s.mu.Lock()
 	s.tip = tip
 	s.mu.Unlock()
@@ -132,16 +132,16 @@ func (s *Sources) delivered(ctx context.Context, e git.Event) error {
 	if at, ok := s.expected.LoadAndDelete(e.Spec.Name); ok && e.Err == nil && time.Since(at.(time.Time)) < time.Minute {
 		s.watcher.Expect(named(e.Spec.Name))
 	}
-	return tip(ctx, cluster.Tip{Source: e.Spec.Name, Revision: revision(e.Tip), Err: adviseRenewal(e.Spec, e.Err)})
+	return tip(ctx, admission.Tip{Source: e.Spec.Name, Revision: revision(e.Tip), Err: adviseRenewal(e.Spec, e.Err)})
 }
 
 func revision(t git.Tip) manifest.Revision { return manifest.Revision{Ref: t.Ref, Commit: t.Commit} }
 
-// Check implements cluster.Sources.
-func (s *Sources) Check(src cluster.Source) error { return spec(src).CheckHere() }
+// Check implements admission.Sources.
+func (s *Sources) Check(src admission.Source) error { return spec(src).CheckHere() }
 
-// Follow implements cluster.Sources. An invalid source is reported as failing and does not affect the others.
-func (s *Sources) Follow(list []cluster.Source) error {
+// Follow implements admission.Sources. An invalid source is reported as failing and does not affect the others.
+func (s *Sources) Follow(list []admission.Source) error {
 	var trees []string
 	var specs []git.Spec
 	invalid := map[string]error{}
@@ -177,12 +177,12 @@ func (s *Sources) reportInvalid(ctx context.Context) error {
 		invalid, tip := s.invalid, s.tip
 		s.mu.Unlock()
 		for _, name := range slices.Sorted(maps.Keys(invalid)) {
-			_ = tip(ctx, cluster.Tip{Source: name, Err: invalid[name]}) // the callback logs its errors
+			_ = tip(ctx, admission.Tip{Source: name, Err: invalid[name]}) // the callback logs its errors
 		}
 	}
 }
 
-// Trigger implements cluster.Sources.
+// Trigger implements admission.Sources.
 func (s *Sources) Trigger(source string) {
 	s.watcher.Trigger(func(sp git.Spec) bool { return source == "" || sp.Name == source })
 }
@@ -206,8 +206,8 @@ func (s *Sources) Notify(source string) { s.watcher.Notify(named(source)) }
 // NextPolls returns when each source is polled next.
 func (s *Sources) NextPolls() map[string]time.Time { return s.watcher.NextPolls() }
 
-// Newest implements cluster.Sources.
-func (s *Sources) Newest(ctx context.Context, src cluster.Source) (manifest.Revision, error) {
+// Newest implements admission.Sources.
+func (s *Sources) Newest(ctx context.Context, src admission.Source) (manifest.Revision, error) {
 	tip, err := s.store.Resolve(ctx, spec(src))
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -215,7 +215,7 @@ func (s *Sources) Newest(ctx context.Context, src cluster.Source) (manifest.Revi
 	return revision(tip), adviseRenewal(spec(src), err)
 }
 
-// Tidy implements cluster.Sources. It removes the work trees of sources that are no longer followed, and the checkouts
+// Tidy implements admission.Sources. It removes the work trees of sources that are no longer followed, and the checkouts
 // of earlier versions. It does nothing during a Load, because the leader waits for it.
 func (s *Sources) Tidy() error {
 	if !s.loading.TryLock() {
@@ -227,27 +227,27 @@ func (s *Sources) Tidy() error {
 	return errors.Join(s.store.Prune(nil), s.store.PruneWorktrees(context.Background(), s.trees), s.forgetUnused())
 }
 
-// Relation implements cluster.Sources.
-func (s *Sources) Relation(ctx context.Context, src cluster.Source, earlier, commit string) (reconcile.Relation, error) {
+// Relation implements admission.Sources.
+func (s *Sources) Relation(ctx context.Context, src admission.Source, earlier, commit string) (accept.Relation, error) {
 	r, err := s.store.Relation(ctx, spec(src), earlier, commit)
 	if err != nil {
 		return "", err
 	}
 	switch r {
 	case git.Same:
-		return reconcile.RelationSame, nil
+		return accept.RelationSame, nil
 	case git.Forward:
-		return reconcile.RelationForward, nil
+		return accept.RelationForward, nil
 	case git.Diverged:
-		return reconcile.RelationDiverged, nil
+		return accept.RelationDiverged, nil
 	case git.Rewind:
-		return reconcile.RelationRewind, nil
+		return accept.RelationRewind, nil
 	}
-	return reconcile.RelationUnknown, nil
+	return accept.RelationUnknown, nil
 }
 
-// Test implements cluster.Sources.
-func (s *Sources) Test(ctx context.Context, src cluster.Source) (api.SourceReport, error) {
+// Test implements admission.Sources.
+func (s *Sources) Test(ctx context.Context, src admission.Source) (api.SourceReport, error) {
 	out := api.SourceReport{Source: src.Name}
 	for _, st := range s.store.Test(ctx, spec(src)).Steps {
 		out.Steps = append(out.Steps, api.SourceStep{Name: st.Name, OK: st.OK, Detail: st.Detail})

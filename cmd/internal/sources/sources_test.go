@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gitopsd/gitopsd/cluster"
+	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
 	"github.com/gitopsd/gitopsd/fixtures/repo"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -27,7 +27,7 @@ func pushed(t *testing.T) (r *repo.Repo, load func(entries ...repo.Entry) *manif
 	return r, func(entries ...repo.Entry) *manifest.Bundle {
 		t.Helper()
 		commit := r.CommitTree(r.Tree(entries...), "change", nil)
-		got, err := src.Load(t.Context(), cluster.Source{Source: state.Source{Name: "apps", URL: r.Dir()}}, manifest.Revision{Ref: repo.Main, Commit: commit})
+		got, err := src.Load(t.Context(), admission.Source{Source: state.Source{Name: "apps", URL: r.Dir()}}, manifest.Revision{Ref: repo.Main, Commit: commit})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -114,7 +114,7 @@ func TestSignedTagOfUnsignedCommit(t *testing.T) {
 		}
 		defer s.Close()
 		src := state.Source{Name: "apps", URL: r.Dir(), Tag: tag, Verify: "ssh", Signers: key.AllowedSigner("t")}
-		got, err := s.Load(t.Context(), cluster.Source{Source: src}, rev)
+		got, err := s.Load(t.Context(), admission.Source{Source: src}, rev)
 		if err != nil {
 			t.Fatal(err)
 		}

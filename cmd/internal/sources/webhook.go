@@ -13,8 +13,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/gitopsd/gitopsd/cluster"
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/git"
 )
@@ -120,7 +120,7 @@ func (w *Webhook) trigger(match func(git.Spec) bool) int {
 		if api.IsPreviewSource(name) {
 			continue
 		}
-		if match == nil || match(spec(cluster.Source{Source: e.Value})) {
+		if match == nil || match(spec(admission.Source{Source: e.Value})) {
 			w.pushed[name] = true
 			n++
 		}

@@ -21,8 +21,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gitopsd/gitopsd/cluster"
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
 	"github.com/gitopsd/gitopsd/fixtures/repo"
 	"github.com/gitopsd/gitopsd/fixtures/wait"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -105,7 +105,7 @@ func openPort(t *testing.T, change func(*Webhook)) *port {
 	if change != nil {
 		change(hook)
 	}
-	if err := src.Follow([]cluster.Source{{Source: state.Source{Name: "shop", URL: r.Dir(), Interval: manifest.Duration(time.Hour)}}}); err != nil {
+	if err := src.Follow([]admission.Source{{Source: state.Source{Name: "shop", URL: r.Dir(), Interval: manifest.Duration(time.Hour)}}}); err != nil {
 		t.Fatal(err)
 	}
 	p := &port{Webhook: hook, url: "http://" + hook.listener.Addr().String() + "/hooks/git", looks: make(chan struct{}, 1000), pass: make(chan struct{})}
@@ -117,7 +117,7 @@ func openPort(t *testing.T, change func(*Webhook)) *port {
 		}
 	})
 	wg.Go(func() {
-		_ = src.Run(ctx, func(ctx context.Context, _ cluster.Tip) error {
+		_ = src.Run(ctx, func(ctx context.Context, _ admission.Tip) error {
 			p.looks <- struct{}{}
 			select {
 			case <-p.pass:

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/gitopsd/gitopsd/cluster"
+	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
 	"github.com/gitopsd/gitopsd/cluster/deploy/forge"
 	"github.com/gitopsd/gitopsd/cluster/deploy/writeback"
 	"github.com/gitopsd/gitopsd/sync/compose"
@@ -60,7 +60,7 @@ func (r *Reviews) Push(ctx context.Context, change writeback.Change) error {
 		Verify: change.Branch == e.Value.Accepted.Ref, // or the commit would block the source
 	}
 	err = s.store.VisitMerge(ctx, src.Name, spec(src), change.Parent, change.Parent, func(co *git.Checkout) error {
-		loaded, err := renderFetching(ctx, co, func() (*cluster.Loaded, error) { return s.render(ctx, src, co) })
+		loaded, err := renderFetching(ctx, co, func() (*admission.Loaded, error) { return s.render(ctx, src, co) })
 		if err == nil {
 			commit.Files, err = editImages(co.Dir, loaded.Bundle, change)
 		}

@@ -56,12 +56,6 @@ func FirstWord(message string, accept func(string) bool) string {
 	return ""
 }
 
-// StoreOrigin returns the reference that the notice of an unread secret store is about.
-func StoreOrigin(message string) string {
-	origin, _, _ := strings.Cut(message, " ")
-	return origin
-}
-
 var failurePhrase = regexp.MustCompile(`exit(ed with)? code \d{1,3}\b|out of memory|health ?check|unhealthy|` +
 	`did not become healthy|no such image or tag|denied access|\d{1,4} of \d{1,4} measurements failed`)
 

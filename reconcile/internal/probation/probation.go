@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
@@ -98,7 +99,7 @@ func ProvenAt(v *state.View, key string, svc *state.Service) time.Time {
 	}
 	var last time.Time
 	for _, t := range currentTasks(v, key, svc) {
-		if t.Report.Failures > 0 && t.Report.Ended.Is(state.ClassCrash) { // a failed start is the node's fault
+		if t.Report.Failures > 0 && t.Report.Ended.Is(catalog.ClassCrash) { // a failed start is the node's fault
 			last = plan.Later(last, t.Since.Add(Period))
 		}
 	}

@@ -10,6 +10,8 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api/report"
 	"github.com/gitopsd/gitopsd/fixtures/scenario"
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/accept"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/internal/settings"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -18,7 +20,7 @@ import (
 // planChange accepts one gitops.yaml in a log of the given format, and returns the plan of another as text and as a comment.
 func planChange(t *testing.T, format int, before, after *settings.File) (text, comment string) {
 	t.Helper()
-	log, now := state.New(), reconcile.Now{Log: time.Unix(100, 0), Wall: time.Unix(100, 0)}
+	log, now := state.New(), plan.Now{Log: time.Unix(100, 0), Wall: time.Unix(100, 0)}
 	apply := func(items ...state.Item) {
 		data, err := state.Encode(state.Command{Format: format, At: now.Log, Items: items})
 		if err == nil {
@@ -28,15 +30,15 @@ func planChange(t *testing.T, format int, before, after *settings.File) (text, c
 			t.Fatal(err)
 		}
 	}
-	intake := func(commit string, file *settings.File) reconcile.Intake {
-		return reconcile.Intake{Source: "apps", Relation: reconcile.RelationForward, Bundle: &manifest.Bundle{
+	intake := func(commit string, file *settings.File) accept.Intake {
+		return accept.Intake{Source: "apps", Relation: accept.RelationForward, Bundle: &manifest.Bundle{
 			Source: "apps", Revision: manifest.Revision{Commit: scenario.Commit(commit)},
 			Settings: file.SourceSettings(), SourceSettings: file.Document(),
 		}}
 	}
 	apply(state.Item{state.Set("apps", state.Source{Name: "apps", Yes: true})})
-	apply(reconcile.Accept(log.View(), intake("c1", before)).Items...)
-	if again := reconcile.Accept(log.View(), intake("c1", before)); !again.Empty() {
+	apply(accept.Revision(log.View(), intake("c1", before)).Items...)
+	if again := accept.Revision(log.View(), intake("c1", before)); !again.Empty() {
 		t.Fatalf("the same revision is stored again: %+v", again)
 	}
 	in := intake("c2", after)

@@ -9,8 +9,11 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/data/workflow"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/lease"
+	"github.com/gitopsd/gitopsd/reconcile/nodes"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -24,7 +27,7 @@ const (
 
 // RequestFailover returns the change that begins a manual failover, and a message for the user.
 func RequestFailover(
-	v *state.View, now reconcile.Now, ref api.StandbyRef, actor string,
+	v *state.View, now plan.Now, ref api.StandbyRef, actor string,
 ) (change state.Change, message string, err error) {
 	e, ok := Standbys.Get(v, ref.ID)
 	s := e.Value
@@ -36,7 +39,7 @@ func RequestFailover(
 			s.Name())
 	}
 	s.Failover = Failover{Actor: cmp.Or(actor, "an operator"), Taken: ref.Taken, UndoRestore: ref.UndoRestore}
-	s.Failover.FromLost = reconcile.IsNodeLost(v, s.From())
+	s.Failover.FromLost = nodes.IsLost(v, s.From())
 	phase, why := Preparing, cmp.Or(checkFailover(v, &s), checkRestore(v, &s))
 	s.Failover.Switch = ref.Switch
 	if ref.Switch {
@@ -54,7 +57,7 @@ func RequestFailover(
 }
 
 // RequestDiscard returns the change that has the old data of a failover deleted, and a message for the user.
-func RequestDiscard(v *state.View, now reconcile.Now, id string) (change state.Change, message string, err error) {
+func RequestDiscard(v *state.View, now plan.Now, id string) (change state.Change, message string, err error) {
 	e, ok := Standbys.Get(v, id)
 	s := e.Value
 	if !ok {
@@ -83,17 +86,17 @@ func checkFailover(v *state.View, s *Standby) string {
 // checkHandover is checkFailover for a copy that is complete.
 func checkHandover(v *state.View, s *Standby) string {
 	switch {
-	case reconcile.IsNodeLost(v, s.To):
+	case nodes.IsLost(v, s.To):
 		return v.NodeName(s.To) + ", which has the copy, is unreachable"
 	case s.haveVolumesChanged(v):
 		return "its volumes have changed since the copy was made"
 	}
-	if c := reconcile.FindConflict(v, reconcile.VolumeFailover, s.ID, s.copies()...); c != nil {
+	if c := volumes.FindConflict(v, volumes.VolumeFailover, s.ID, s.copies()...); c != nil {
 		return c.String()
 	}
 	for _, id := range s.Volumes.Tasks(v) {
 		t := v.Tasks.Ref(id).Value
-		stopped, _ := reconcile.HasStopped(v, t, reconcile.Now{})
+		stopped, _ := lease.HasStopped(v, t, plan.Now{})
 		if spec, _ := v.Specs.Get(t.Spec); !spec.Value.Service.Exclusive && !stopped {
 			if !s.Unwanted.IsZero() {
 				return "its standby was removed from Git, and the copy is kept only until a pass confirms the original"
@@ -117,7 +120,7 @@ func checkRestore(v *state.View, s *Standby) string {
 }
 
 // checkAutomatic returns why the service must not fail over without an operator, or "".
-func checkAutomatic(v *state.View, now reconcile.Now, s *Standby) string {
+func checkAutomatic(v *state.View, now plan.Now, s *Standby) string {
 	if why := cmp.Or(checkFailover(v, s), checkRestore(v, s)); why != "" {
 		return why
 	}
@@ -135,7 +138,7 @@ func checkAutomatic(v *state.View, now reconcile.Now, s *Standby) string {
 func (p *planner) haveStopped(s *Standby) (all bool, by time.Time) {
 	all, isKnown := true, true
 	for _, id := range s.Volumes.Tasks(p.v) {
-		stopped, at := reconcile.HasStopped(p.v, p.v.Tasks.Ref(id).Value, p.now)
+		stopped, at := lease.HasStopped(p.v, p.v.Tasks.Ref(id).Value, p.now)
 		all = all && stopped
 		if !at.IsZero() {
 			p.hasPassed(at)
@@ -192,7 +195,7 @@ func (p *planner) decide(s *Standby) state.Item {
 			continue
 		}
 		t.Value.Desired = state.DesiredStop
-		t.Value.StopWhy = state.Reason{ID: reconcile.ReasonFenced, Message: "its data failed over to " + p.v.NodeName(s.To)}
+		t.Value.StopWhy = state.Reason{ID: lease.ReasonFenced, Message: "its data failed over to " + p.v.NodeName(s.To)}
 		item, s.Failover.Fenced = append(item, state.Put(id, t.Version, t.Value)), append(s.Failover.Fenced, id)
 	}
 	s.Phase, s.Failure, s.Failover.Taken = Installing, "", s.Copy(p.v).Taken
@@ -238,7 +241,7 @@ func (f Failover) kind() string {
 // findObstacle returns why an undecided failover must be abandoned, or "".
 func (p *planner) findObstacle(s *Standby) string {
 	switch failure := s.Progress(p.v).Error; {
-	case s.Failover.FromLost && !reconcile.IsNodeLost(p.v, s.From()):
+	case s.Failover.FromLost && !nodes.IsLost(p.v, s.From()):
 		return p.v.NodeName(s.From()) + " is back, and its data is newer than the copy"
 	case failure != "":
 		return "on " + p.v.NodeName(s.To) + ": " + failure

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 )
 
 // This file keeps a failover from silently undoing a job. A job can write over the network, so every job of a stack
@@ -54,7 +54,7 @@ func (s *Standby) undoneRuns(v *state.View) (runs []state.Task) {
 		r, _ := v.Reports.Get(t.ID)
 		svc, _ := v.Services.Get(t.Key())
 		isLatest := t.Desired != state.DesiredStop &&
-			reconcile.UndoneJob{Spec: t.Spec, Restart: t.Restart}.IsLatestRun(v, t.Key()) && !svc.Value.Removing
+			volumes.UndoneJob{Spec: t.Spec, Restart: t.Restart}.IsLatestRun(v, t.Key()) && !svc.Value.Removing
 		endedLater := r.Value.Phase == state.PhaseComplete && (t.Ended.IsZero() || t.Ended.After(began))
 		continues := r.Value.Running() && t.Node != s.From() // on From it starts over
 		isListed := slices.ContainsFunc(runs, func(o state.Task) bool { return o.Key() == t.Key() })
@@ -80,9 +80,9 @@ func markUndone(v *state.View, s *Standby, runs []state.Task) (item state.Item) 
 	for _, t := range runs {
 		message := fmt.Sprintf("the failover of %s may have undone its run for revision %s, which had not ended when the "+
 			"copy was made", s.Name(), t.Revision)
-		why := state.Reason{ID: reconcile.ReasonJobUndone, Message: message}.
+		why := state.Reason{ID: volumes.ReasonJobUndone, Message: message}.
 			Advise("run `gitopsctl job run %s`, or `gitopsctl standby dismiss %[1]s` if nothing is missing", t.Key())
-		item = append(item, reconcile.UndoneJobs.Set(t.Key(), reconcile.UndoneJob{
+		item = append(item, volumes.UndoneJobs.Set(t.Key(), volumes.UndoneJob{
 			Spec: t.Spec, Restart: t.Restart, Reason: why,
 		}))
 	}
@@ -91,18 +91,18 @@ func markUndone(v *state.View, s *Standby, runs []state.Task) (item state.Item) 
 
 // RequestDismiss returns the change that accepts the last run of a job after a failover, and a message for the user.
 func RequestDismiss(v *state.View, job string) (change state.Change, message string, err error) {
-	e, ok := reconcile.UndoneJobs.Get(v, job)
+	e, ok := volumes.UndoneJobs.Get(v, job)
 	if !ok {
 		return change, "", api.Conflictf("no failover has undone a job named %s; see `gitopsctl status`", job)
 	}
-	return reconcile.UndoneJobs.Delete(job, e.Version), "the last run of " + job + " counts as complete", nil
+	return volumes.UndoneJobs.Delete(job, e.Version), "the last run of " + job + " counts as complete", nil
 }
 
 // collectUndone deletes the marks of the jobs that have run again or are gone.
 func (p *planner) collectUndone() {
-	for key, e := range reconcile.UndoneJobs.All(p.v) {
+	for key, e := range volumes.UndoneJobs.All(p.v) {
 		if !e.Value.IsLatestRun(p.v, key) {
-			p.items = append(p.items, state.Item{reconcile.UndoneJobs.Delete(key, e.Version)})
+			p.items = append(p.items, state.Item{volumes.UndoneJobs.Delete(key, e.Version)})
 		}
 	}
 }

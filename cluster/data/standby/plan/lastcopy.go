@@ -7,7 +7,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/data/workflow"
 	"github.com/gitopsd/gitopsd/cluster/disk/volumeid"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -41,7 +41,7 @@ func (s *Standby) isLastCopy(v *state.View) bool { return len(s.lastCopies(v)) >
 
 // lastCopies returns those volumes.
 func (s *Standby) lastCopies(v *state.View) []state.Volume {
-	isLost := reconcile.IsNodeLost(v, s.From())
+	isLost := nodes.IsLost(v, s.From())
 	return slices.DeleteFunc(slices.Clone(s.Volumes), func(vol state.Volume) bool {
 		return !isKept(v, vol) || !isLost && !volumeid.IsMissing(v, vol)
 	})
@@ -57,7 +57,7 @@ func isKept(v *state.View, vol state.Volume) bool {
 // knowing yet, so that takes one more pass, which proves that the original is there.
 func (p *planner) isDispensable(s *Standby) bool {
 	last := s.Copy(p.v)
-	if p.v.Format < state.CausesFormat || last.Taken.IsZero() || reconcile.IsNodeLost(p.v, s.To) ||
+	if p.v.Format < state.CausesFormat || last.Taken.IsZero() || nodes.IsLost(p.v, s.To) ||
 		!slices.ContainsFunc(s.Volumes, func(vol state.Volume) bool { return isKept(p.v, vol) }) {
 		return true
 	}

@@ -13,8 +13,11 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/data/workflow"
 	"github.com/gitopsd/gitopsd/cluster/disk/volumeid"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/data"
+	"github.com/gitopsd/gitopsd/reconcile/nodes"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -47,7 +50,7 @@ type Instant struct {
 	Wall time.Time `json:"wall"`
 }
 
-func instantOf(now reconcile.Now) Instant { return Instant{now.Log, now.Wall.UTC()} }
+func instantOf(now plan.Now) Instant { return Instant{now.Log, now.Wall.UTC()} }
 
 // Standby is the copy of a group of volumes on another node.
 type Standby struct {
@@ -194,7 +197,7 @@ func (s *Standby) ageAt(v *state.View, at Instant) time.Duration {
 }
 
 // Loss returns the longest span of writes that the copy lacks.
-func (s *Standby) Loss(v *state.View, now reconcile.Now) time.Duration {
+func (s *Standby) Loss(v *state.View, now plan.Now) time.Duration {
 	if lost, isLost := lostAt(v, s.From()); isLost && lost.Equal(s.Lost) && !s.Stopped.Log.IsZero() {
 		return s.ageAt(v, s.Stopped)
 	}
@@ -207,7 +210,7 @@ func lostAt(v *state.View, node string) (at time.Time, isLost bool) {
 	if e.Value.Gone != nil {
 		return e.Value.Gone.Since, true
 	}
-	return e.At, reconcile.IsNodeLost(v, node)
+	return e.At, nodes.IsLost(v, node)
 }
 
 // CanRetire reports whether From may set the old data aside: no task has it mounted, and no move or restore is
@@ -254,7 +257,7 @@ func wanted(v *state.View, stacks []string) (all []Standby) {
 			vol, one := e.Value, workflow.Group{e.Value}
 			isForeign := vol.Stack != stack && vol.Kind != manifest.MountVolume
 			isCovered := slices.ContainsFunc(all, func(s Standby) bool { return s.Volumes.Overlaps(one) })
-			if isForeign || isCovered || vol.Removing != nil || reconcile.RoleOf(v, vol) == reconcile.CopyRejected {
+			if isForeign || isCovered || vol.Removing != nil || data.RoleOf(v, vol) == data.CopyRejected {
 				continue
 			}
 			users := one.Services(v)
@@ -276,7 +279,7 @@ func isUnused(v *state.View, vol state.Volume, stack, service string) bool {
 	svc, _ := v.Services.Get(state.ServiceKey(stack, service))
 	target := v.Specs.Ref(svc.Value.Target)
 	task := state.Task{Stack: stack, Service: service, Slot: vol.Slot}
-	if vol.Kind != manifest.MountVolume || target == nil || reconcile.MountsVolume(task, &target.Value.Service, vol) {
+	if vol.Kind != manifest.MountVolume || target == nil || volumes.MountsVolume(task, &target.Value.Service, vol) {
 		return false
 	}
 	_, hasData := volumeid.Get(v, vol)

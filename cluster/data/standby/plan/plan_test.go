@@ -8,7 +8,8 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/data/workflow"
 	"github.com/gitopsd/gitopsd/cluster/disk/volumeid"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/lease"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -19,13 +20,13 @@ const oldTask = "shop/db.1.1"
 type world struct {
 	*state.State
 	t      *testing.T
-	now    reconcile.Now
+	now    plan.Now
 	format int // of the log; 0 leaves it
 }
 
 func newWorld(t *testing.T) *world {
 	start := time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
-	w := &world{State: state.New(), t: t, now: reconcile.Now{Log: start, Wall: start}}
+	w := &world{State: state.New(), t: t, now: plan.Now{Log: start, Wall: start}}
 	db := manifest.Service{
 		Name: "db", Replicas: 1, Exclusive: true,
 		Standby:    &manifest.Standby{MaxAge: manifest.Duration(time.Minute), Automatic: true},
@@ -124,7 +125,7 @@ func TestFailoverWaitsForTheLeaseAndEndsItForGood(t *testing.T) {
 		t.Errorf("the stated loss is %s, want 13s", loss)
 	}
 	w.put(state.Set(oldTask, state.Report{Node: "n1", Phase: state.PhaseRunning}))
-	if w.setGone(nil); reconcile.Leasable(w.View(), "n1", oldTask) {
+	if w.setGone(nil); lease.Leasable(w.View(), "n1", oldTask) {
 		t.Error("the old task gets a lease when its node returns")
 	}
 }
@@ -444,7 +445,7 @@ func TestStandbyWarnsWithFewerThanThreeServers(t *testing.T) {
 }
 
 func TestLastCopyOutlivesAPruneButNotARemoval(t *testing.T) {
-	for why, want := range map[string]Phase{reconcile.ReasonPruned: Copying, reasonByOperator: Dropping} {
+	for why, want := range map[string]Phase{plan.ReasonPruned: Copying, reasonByOperator: Dropping} {
 		w := newWorld(t)
 		w.report(w.now.Wall)
 		vol := w.standby().Volumes[0]

@@ -6,21 +6,24 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/data/workflow"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/nodes"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // This file reports a failover that is decided, but cannot put its copy in place. It ends when the volumes leave To.
 
 func (s *Standby) isStalled(v *state.View) bool {
-	return s.Phase == Installing && (reconcile.IsNodeLost(v, s.To) || s.Progress(v).Error != "")
+	return s.Phase == Installing && (nodes.IsLost(v, s.To) || s.Progress(v).Error != "")
 }
 
 // stuckTime is how long a failover may keep its services stopped before that is critical.
 const stuckTime = 40 * time.Second
 
 // escalate makes the notice of a failover critical that has held its services for too long.
-func (s *Standby) escalate(n api.Notice, now reconcile.Now) api.Notice {
+func (s *Standby) escalate(n api.Notice, now plan.Now) api.Notice {
 	isHolding := s.Phase == Installing || s.Phase == Preparing && !s.Failover.FromLost
 	if !isHolding || n.ID != ReasonHeld || n.Severity == api.SeverityCritical || now.Log.Sub(s.Since) < stuckTime {
 		return n
@@ -37,9 +40,9 @@ func (s *Standby) escalate(n api.Notice, now reconcile.Now) api.Notice {
 func (s *Standby) stalledNotice(v *state.View) api.Notice {
 	to, cause := v.NodeName(s.To), s.Progress(v).Error
 	action := "fix that on " + to
-	if reconcile.IsNodeLost(v, s.To) {
+	if nodes.IsLost(v, s.To) {
 		cause, action = "it is unreachable", "bring "+to+" back"
-		if reconcile.HasSnapshot(v, state.ServiceKey(s.Stack, s.Service)) {
+		if volumes.HasSnapshot(v, state.ServiceKey(s.Stack, s.Service)) {
 			action += ", or restore a backup with `gitopsctl volume restore " + s.Stack + " --node-lost`"
 		}
 	}
@@ -53,7 +56,7 @@ func (s *Standby) stalledNotice(v *state.View) api.Notice {
 func forgetCommands(volumes []state.Volume) string {
 	var commands []string
 	for _, vol := range volumes {
-		commands = append(commands, "`gitopsctl volume forget "+state.ShellWord(workflow.Key(vol))+" --force`")
+		commands = append(commands, "`gitopsctl volume forget "+manifest.ShellWord(workflow.Key(vol))+" --force`")
 	}
 	return strings.Join(commands, " and ")
 }

@@ -7,8 +7,10 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/nodes"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -27,7 +29,7 @@ const (
 )
 
 // Status describes the standbys, apart from successors and those that are being deleted.
-func Status(v *state.View, now reconcile.Now) (all []api.Standby) {
+func Status(v *state.View, now plan.Now) (all []api.Standby) {
 	for _, e := range Standbys.All(v) {
 		if e.Value.Phase != Dropping && e.Value.Replaces == "" {
 			all = append(all, e.Value.status(v, now))
@@ -40,14 +42,14 @@ func Status(v *state.View, now reconcile.Now) (all []api.Standby) {
 	return all
 }
 
-func (s *Standby) status(v *state.View, now reconcile.Now) api.Standby {
+func (s *Standby) status(v *state.View, now plan.Now) api.Standby {
 	last := s.Copy(v)
 	out := api.Standby{
 		ID: s.ID, Stack: s.Stack, Service: s.Service, Slot: s.Slot, From: v.NodeName(s.From()), To: nodeName(v, s.To),
-		FromLost: reconcile.IsNodeLost(v, s.From()), Automatic: s.Policy.Automatic, Failure: s.Failure,
+		FromLost: nodes.IsLost(v, s.From()), Automatic: s.Policy.Automatic, Failure: s.Failure,
 		Problem: s.Progress(v).Error, Taken: last.Taken, Sent: last.Sent, Pause: manifest.Duration(last.Pause),
 	}
-	out.FewServers, out.Switch = reconcile.HasFewServers(v), s.Failover.Switch
+	out.FewServers, out.Switch = volumes.HasFewServers(v), s.Failover.Switch
 	out.CanSwitch = s.Phase == Copying && checkSwitch(v, s) == ""
 	out.FromMissing = s.IsActive() && !out.FromLost && s.isOriginalMissing(v)
 	out.Volumes = namesOf(s.Volumes)
@@ -82,7 +84,7 @@ func (s *Standby) status(v *state.View, now reconcile.Now) api.Standby {
 }
 
 // Notices returns the concerns about standbys.
-func Notices(v *state.View, now reconcile.Now) (all []api.Notice) {
+func Notices(v *state.View, now plan.Now) (all []api.Notice) {
 	covered := map[string]bool{}
 	for _, e := range Standbys.All(v) {
 		s := &e.Value
@@ -116,7 +118,7 @@ func Notices(v *state.View, now reconcile.Now) (all []api.Notice) {
 	return all
 }
 
-func (s *Standby) notice(v *state.View, now reconcile.Now) api.Notice {
+func (s *Standby) notice(v *state.View, now plan.Now) api.Notice {
 	st, name := s.status(v, now), s.Name()
 	cause := ""
 	if st.Problem != "" {
@@ -169,7 +171,7 @@ func (s *Standby) retirementNotice(v *state.View, st *api.Standby) api.Notice {
 }
 
 // copyNotice says what would keep a standby from taking over, or that it should.
-func (s *Standby) copyNotice(v *state.View, now reconcile.Now, st *api.Standby, cause string) api.Notice {
+func (s *Standby) copyNotice(v *state.View, now plan.Now, st *api.Standby, cause string) api.Notice {
 	name := s.Name()
 	switch {
 	case st.State == api.StandbyMissing:
@@ -200,7 +202,7 @@ func (s *Standby) adviseWithoutCopy(v *state.View, st *api.Standby) string {
 		return ""
 	}
 	advice := "if " + st.From + " is lost for good, "
-	if reconcile.HasSnapshot(v, state.ServiceKey(s.Stack, s.Service)) {
+	if volumes.HasSnapshot(v, state.ServiceKey(s.Stack, s.Service)) {
 		advice += "restore a backup with `gitopsctl volume restore " + s.Stack + " --node-lost`, or "
 	}
 	return advice + "start empty with " + forgetCommands(s.Volumes.On(s.From()))
@@ -219,7 +221,7 @@ func (s *Standby) blockedNotice(v *state.View, st *api.Standby, cause string) ap
 }
 
 // availableNotice offers the failover of a standby whose original is lost or missing.
-func (s *Standby) availableNotice(v *state.View, now reconcile.Now, st *api.Standby) api.Notice {
+func (s *Standby) availableNotice(v *state.View, now plan.Now, st *api.Standby) api.Notice {
 	cause := ""
 	if s.Policy.Automatic && st.FromMissing {
 		cause = "; it does not fail over by itself, because the disk of " + st.From + " may only need to be mounted"
@@ -238,7 +240,7 @@ func (s *Standby) availableNotice(v *state.View, now reconcile.Now, st *api.Stan
 func ServerNotices(v *state.View) (all []api.Notice) {
 	for stack := range v.Stacks.All() {
 		for _, service := range state.Keys(policiesOf(v, stack)) {
-			if why := reconcile.CheckStandbyServers(v, state.ServiceKey(stack, service)); why.ID != "" {
+			if why := volumes.CheckStandbyServers(v, state.ServiceKey(stack, service)); why.ID != "" {
 				all = append(all, api.Notice{Stack: stack, Service: service, Reason: why})
 			}
 		}

@@ -10,8 +10,11 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/data/workflow"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/data"
+	"github.com/gitopsd/gitopsd/reconcile/nodes"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -25,7 +28,7 @@ const (
 // planner is the state of one call of Step.
 type planner struct {
 	v     *state.View
-	now   reconcile.Now
+	now   plan.Now
 	all   []state.Entry[Standby]
 	items []state.Item
 	wake  time.Time
@@ -33,7 +36,7 @@ type planner struct {
 
 // Step returns the next changes, and the log time at which to call it again if nothing changes. stacks lists those
 // with a policy. No other decision may be proposed between taking the view and proposing the items.
-func Step(v *state.View, now reconcile.Now, stacks []string) (items []state.Item, wake time.Time) {
+func Step(v *state.View, now plan.Now, stacks []string) (items []state.Item, wake time.Time) {
 	p := planner{v: v, now: now}
 	for _, e := range Standbys.All(v) {
 		p.all = append(p.all, e)
@@ -119,7 +122,7 @@ func (p *planner) advance(e state.Entry[Standby], want *Standby) {
 		if s.Progress(p.v).Done || isGivenUp {
 			s.Phase = Retiring
 		}
-		if s.Phase == Retiring && s.Failover.Switch && !isGivenUp && !reconcile.IsNodeLost(p.v, s.From()) {
+		if s.Phase == Retiring && s.Failover.Switch && !isGivenUp && !nodes.IsLost(p.v, s.From()) {
 			item = p.reverse(&s)
 		}
 	case Retiring, Retired:
@@ -155,7 +158,7 @@ func isRecorded(v *state.View, group workflow.Group) bool {
 
 // maintain keeps a copy on a suitable node, and begins an automatic failover or the switchover of a drain.
 func (p *planner) maintain(s, want *Standby) {
-	isLost := reconcile.IsNodeLost(p.v, s.From())
+	isLost := nodes.IsLost(p.v, s.From())
 	if want != nil {
 		s.Stack, s.Service, s.Policy = want.Stack, want.Service, want.Policy
 	}
@@ -236,10 +239,10 @@ func hasUnretiredData(v *state.View, node string, group workflow.Group) bool {
 // checkPortable returns why the data cannot be used on any other node, or "".
 func checkPortable(v *state.View, s *Standby) string {
 	for _, vol := range s.Volumes {
-		if !reconcile.IsPortable(&appliedRelease(v, vol.Stack).Stack, vol) {
+		if !volumes.IsPortable(&appliedRelease(v, vol.Stack).Stack, vol) {
 			return vol.Name + " is a host path or device"
 		}
-		if reconcile.RoleOf(v, vol) == reconcile.CopySplit {
+		if data.RoleOf(v, vol) == data.CopySplit {
 			return vol.Name + " has several copies; see `gitopsctl volume choose`"
 		}
 	}

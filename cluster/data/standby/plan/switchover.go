@@ -6,8 +6,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/lease"
+	"github.com/gitopsd/gitopsd/reconcile/nodes"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -36,7 +39,7 @@ func checkOriginal(v *state.View, s *Standby) string {
 	switch {
 	case v.Format < state.CausesFormat:
 		return "some nodes run an older version"
-	case reconcile.IsNodeLost(v, s.From()):
+	case nodes.IsLost(v, s.From()):
 		return v.NodeName(s.From()) + " is unreachable"
 	case s.isOriginalMissing(v):
 		return v.NodeName(s.From()) + " does not find the data"
@@ -85,7 +88,7 @@ func (p *planner) catchUp(s *Standby) state.Item {
 // isReadyToStop reports whether the first pass has ended, and a stop would interrupt no backup and no job.
 func (s *Standby) isReadyToStop(v *state.View) bool {
 	r := s.Progress(v)
-	return (r.Done || r.Error != "") && reconcile.FindConflict(v, reconcile.VolumeDrain, s.ID, s.copies()...) == nil &&
+	return (r.Done || r.Error != "") && volumes.FindConflict(v, volumes.VolumeDrain, s.ID, s.copies()...) == nil &&
 		!s.hasRunningTask(v, func(spec *manifest.Service) bool { return spec.Job() })
 }
 
@@ -107,7 +110,7 @@ func (s *Standby) hasRunningTask(v *state.View, matches func(*manifest.Service) 
 // away, so a pass that begins afterward has all writes.
 func (s *Standby) CanTakeLastPass(v *state.View) bool {
 	isUnstopped := func(id string) bool {
-		stopped, _ := reconcile.HasStopped(v, v.Tasks.Ref(id).Value, reconcile.Now{})
+		stopped, _ := lease.HasStopped(v, v.Tasks.Ref(id).Value, plan.Now{})
 		return !stopped
 	}
 	return s.Phase == Preparing && s.Failover.Switch && !slices.ContainsFunc(s.Volumes.Tasks(v), isUnstopped)
@@ -167,21 +170,21 @@ func syncCovers(v *state.View, s *Standby) (item state.Item) {
 	if s.IsActive() && s.Replaces == "" && v.Format >= state.CausesFormat {
 		users = s.Volumes.Holds(v, s.Stack)
 	}
-	for name, e := range reconcile.StandbyCovers.All(v) {
+	for name, e := range volumes.StandbyCovers.All(v) {
 		if stack, id, _ := strings.Cut(name, "/"); id == s.ID && users[stack].Targets == nil {
-			item = append(item, reconcile.StandbyCovers.Delete(name, e.Version))
+			item = append(item, volumes.StandbyCovers.Delete(name, e.Version))
 		}
 	}
 	for _, stack := range state.Keys(users) {
-		name, cover := stack+"/"+s.ID, reconcile.StandbyCover{
+		name, cover := stack+"/"+s.ID, volumes.StandbyCover{
 			Targets: users[stack].Targets, IsFailingOver: s.Phase == Preparing, UndoesRestore: s.isBeforeRestore(v),
 		}
 		if s.defersDrain(v) {
 			cover.SwitchTo = s.To
 		}
-		e, _ := reconcile.StandbyCovers.Get(v, name)
-		if !reconcile.StandbyCovers.Has(v, name, cover) {
-			item = append(item, reconcile.StandbyCovers.Put(name, e.Version, cover))
+		e, _ := volumes.StandbyCovers.Get(v, name)
+		if !volumes.StandbyCovers.Has(v, name, cover) {
+			item = append(item, volumes.StandbyCovers.Put(name, e.Version, cover))
 		}
 	}
 	return item

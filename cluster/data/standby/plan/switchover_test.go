@@ -7,8 +7,11 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/data/workflow"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/operate"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -39,7 +42,7 @@ func (w *world) get(id string) *Standby {
 // expectSwitch checks the phase, and whether a drain leaves the task running.
 func (w *world) expectSwitch(id string, phase Phase, defersDrain bool) {
 	w.t.Helper()
-	cover, _ := reconcile.StandbyCovers.Get(w.View(), "shop/"+id)
+	cover, _ := volumes.StandbyCovers.Get(w.View(), "shop/"+id)
 	if s := w.get(id); s.Phase != phase || (cover.Value.SwitchTo != "") != defersDrain {
 		w.t.Fatalf("got %+v with %+v, want %s and %t", s, cover.Value, phase, defersDrain)
 	}
@@ -58,7 +61,7 @@ func newDrainedWorld(t *testing.T) (w *world, id string) {
 
 func TestDrainSwitchesOverAndReversesTheCopy(t *testing.T) {
 	w, id := newDrainedWorld(t)
-	if len(reconcile.HoldsOn(w.View(), "shop", "db")) > 0 {
+	if len(deployment.HoldsOn(w.View(), "shop", "db")) > 0 {
 		t.Error("the service stops before the first pass has ended")
 	}
 	w.finish(id)
@@ -207,9 +210,9 @@ func TestFailoverNamesTheJobsThatItUndoes(t *testing.T) {
 	release.Value.Services = map[string]string{"db": "db", "seed": "seed", "migrate": "migrate", "announce": "announce"}
 	w.put(state.Set("r", release.Value))
 	undone := func() (names string) {
-		st, _ := reconcile.StatusOf(w.View(), "shop")
+		st, _ := status.OfStack(w.View(), "shop")
 		for _, svc := range st.Services {
-			if svc.Reason.ID == reconcile.ReasonJobUndone && svc.Health == reconcile.Degraded {
+			if svc.Reason.ID == volumes.ReasonJobUndone && svc.Health == status.Degraded {
 				names += svc.Name + " "
 			}
 		}
@@ -218,13 +221,13 @@ func TestFailoverNamesTheJobsThatItUndoes(t *testing.T) {
 	if got := undone(); got != "announce migrate " {
 		t.Errorf("the status shows %q as undone", got)
 	}
-	run, _, err := reconcile.RunJob(w.View(), "shop", "migrate", "request", state.Reason{}, w.now.Log)
+	run, _, err := operate.RunJob(w.View(), "shop", "migrate", "request", state.Reason{}, w.now.Log)
 	dismiss, _, dismissErr := RequestDismiss(w.View(), "shop/announce")
 	if err != nil || dismissErr != nil {
 		t.Fatal(err, dismissErr)
 	}
 	w.put(append(run, dismiss)...)
-	if w.after(0); undone() != "" || w.View().Records.Ref(reconcile.UndoneJobs.Key("shop/migrate")) != nil {
+	if w.after(0); undone() != "" || w.View().Records.Ref(volumes.UndoneJobs.Key("shop/migrate")) != nil {
 		t.Errorf("the status still shows %q as undone", undone())
 	}
 }
