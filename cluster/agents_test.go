@@ -3,6 +3,7 @@ package cluster
 import (
 	"testing"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -21,7 +22,7 @@ func TestStoppedAgentsAreReportedUntilTheyAreGone(t *testing.T) {
 	if _, err := s.Try(s.View().At, []state.Item{item}); err != nil {
 		t.Fatal(err)
 	}
-	if got := stoppedAgents(s.View(), seen); len(got) != 1 || got[0].Node != "stopped" || got[0].ID != ReasonAgentStopped {
+	if got := stoppedAgents(s.View(), seen); len(got) != 1 || got[0].Node != "stopped" || got[0].ID != catalog.NodeAgentStopped {
 		t.Errorf("got %+v", got)
 	}
 }

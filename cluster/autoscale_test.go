@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/reconcile/scaling"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -64,7 +64,7 @@ func TestScaledByAServer(t *testing.T) {
 		t.Errorf("%d entries were written while nothing changed", now-index)
 	}
 	jobs.Store(-1)
-	has(3, scaling.ReasonUnmeasured)
+	has(3, catalog.AutoscaleUnmeasured)
 	jobs.Store(25)
 	has(3, "")
 

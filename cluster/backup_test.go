@@ -17,7 +17,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/store/seal"
 	"github.com/gitopsd/gitopsd/cluster/transport/gossip"
 	"github.com/gitopsd/gitopsd/cluster/worker"
-	"github.com/gitopsd/gitopsd/reconcile/rollout"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -214,7 +214,7 @@ func TestBackupOfStacks(t *testing.T) {
 			}
 		}
 		svc, _ := v.Services.Get("shop/db")
-		return web == 1 && db == 0 && svc.Value.Reason.ID == rollout.ReasonAway && strings.Contains(svc.Value.Reason.Message, "volume forget n1/volume/")
+		return web == 1 && db == 0 && svc.Value.Reason.ID == catalog.TaskNodeAwaited && strings.Contains(svc.Value.Reason.Message, "volume forget n1/volume/")
 	})
 	for _, d := range digests {
 		if !next.cfg.Blobs.Has(d) {

@@ -9,6 +9,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/member/recovery"
 	"github.com/gitopsd/gitopsd/cluster/transport/gossip"
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -17,16 +18,13 @@ import (
 // [api.ConditionReporter].
 func (n *Node) Conditions() []state.Reason {
 	if why := n.member.Eviction(); why != "" {
-		return []state.Reason{{ID: state.ReasonEvicted, Message: why}}
+		return []state.Reason{{ID: catalog.NodeEvicted, Message: why}}
 	}
 	if why, paused := recovery.Pending(n.View()); paused {
 		return []state.Reason{why}
 	}
 	return nil
 }
-
-// ReasonAgentStopped is the reason ID for a node whose agent has stopped and may still return in time.
-const ReasonAgentStopped = "node.agent-stopped"
 
 // stoppedAgents reports the nodes whose tasks nobody observes, until [nodes.LeftGrace] ends and they are gone.
 func stoppedAgents(v *state.View, seen []nodes.Sighting) (out []api.Notice) {
@@ -37,7 +35,7 @@ func stoppedAgents(v *state.View, seen []nodes.Sighting) (out []api.Notice) {
 			continue
 		}
 		out = append(out, api.Notice{Node: e.Value.Name, Action: "start gitopsd there", Reason: state.Reason{
-			ID:      ReasonAgentStopped,
+			ID:      catalog.NodeAgentStopped,
 			Message: "the agent of node " + e.Value.Name + " has stopped, so its tasks are neither checked nor restarted",
 		}})
 	}

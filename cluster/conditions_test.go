@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -34,7 +35,7 @@ func TestRemovedNodeReportsIt(t *testing.T) {
 		a.do(api.Operation{Kind: api.OpNodeRemove, Node: "b"})
 		b.until("it reports its removal", func(*state.View) bool {
 			got := b.Conditions()
-			return len(got) == 1 && got[0].ID == state.ReasonEvicted
+			return len(got) == 1 && got[0].ID == catalog.NodeEvicted
 		})
 	})
 }

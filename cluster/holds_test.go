@@ -7,7 +7,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/fixtures/scenario"
-	"github.com/gitopsd/gitopsd/reconcile/accept"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
 )
@@ -53,7 +53,7 @@ func TestApprovalsSelectHeldStacks(t *testing.T) {
 		evidence := api.EvidenceIn(r.View(), r.wall())
 		var held []string
 		for _, concern := range api.Concerns(evidence) {
-			if concern.Reason == accept.ReasonPortTakeover {
+			if concern.Reason == catalog.PortTakeover {
 				held = append(held, concern.Subject)
 			}
 		}

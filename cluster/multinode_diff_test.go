@@ -18,6 +18,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/deploy/diff"
 	"github.com/gitopsd/gitopsd/cluster/deploy/localsource"
 	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -229,7 +230,7 @@ func TestLocalSourceThatAServerLacks(t *testing.T) {
 		noticed := func(want string) {
 			t.Helper()
 			a.until("the notice ends with "+want, func(v *state.View) bool {
-				all := slices.DeleteFunc(a.Notices(v), func(n api.Notice) bool { return n.ID != localsource.ReasonLocal })
+				all := slices.DeleteFunc(a.Notices(v), func(n api.Notice) bool { return n.ID != catalog.SourceLocal })
 				return want == "" && len(all) == 0 || want != "" && len(all) == 1 && strings.HasSuffix(all[0].Message, want)
 			})
 		}

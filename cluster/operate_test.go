@@ -21,8 +21,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/store"
 	"github.com/gitopsd/gitopsd/fixtures/scenario"
 	"github.com/gitopsd/gitopsd/fixtures/wait"
-	"github.com/gitopsd/gitopsd/reconcile/accept"
-	"github.com/gitopsd/gitopsd/reconcile/plan"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -78,7 +77,7 @@ func TestChangedSourceIsVerifiedAgain(t *testing.T) {
 		t.Helper()
 		r.until("the source wants a signature of "+mode, func(v *state.View) bool {
 			e, _ := v.Sources.Get("fleet")
-			return len(e.Value.Waiting) == 1 && e.Value.Waiting[0].ID == accept.ReasonUnsigned && strings.Contains(e.Value.Waiting[0].Message, "("+mode+")")
+			return len(e.Value.Waiting) == 1 && e.Value.Waiting[0].ID == catalog.SourceUnsigned && strings.Contains(e.Value.Waiting[0].Message, "("+mode+")")
 		})
 	}
 	waits("ssh")
@@ -130,7 +129,7 @@ func changedWhileFetched(t *testing.T, fetch func(r *rig, next revision) error) 
 	}
 	r.until("the source wants a signature", func(v *state.View) bool {
 		e, _ := v.Sources.Get("fleet")
-		return len(e.Value.Waiting) == 1 && e.Value.Waiting[0].ID == accept.ReasonUnsigned
+		return len(e.Value.Waiting) == 1 && e.Value.Waiting[0].ID == catalog.SourceUnsigned
 	})
 	if e, _ := r.View().Sources.Get("fleet"); e.Value.Accepted.Commit != scenario.Commit("c1") || e.Value.Trouble != nil {
 		t.Errorf("the source: %+v", e.Value)
@@ -459,7 +458,7 @@ func TestPinnedAndSuspended(t *testing.T) {
 	} {
 		if step.kind == api.OpSuspend {
 			e, _ := r.View().Stacks.Get("shop")
-			e.Value.Pinned = &state.Reason{ID: plan.ReasonRolledBack, Message: "rolled back"}
+			e.Value.Pinned = &state.Reason{ID: catalog.RolloutRolledback, Message: "rolled back"}
 			r.put(state.Set("shop", e.Value))
 		}
 		res, err := r.Operate(t.Context(), api.Operation{Kind: step.kind, ID: api.NewRequestID(), Actor: "ann", Stack: "shop"})

@@ -12,9 +12,9 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
 	"github.com/gitopsd/gitopsd/cluster/deploy/filediff"
 	"github.com/gitopsd/gitopsd/reconcile/accept"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/operate"
-	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -58,7 +58,7 @@ func (n *Node) checkRollbackTarget(
 
 // isRepeatedRollback keeps two operators who react to one incident from going back twice.
 func isRepeatedRollback(s *state.Stack, op api.Operation) bool {
-	isRolledBack := s.IsRollback() && s.Pinned.ID == plan.ReasonPinned && s.Applied != nil
+	isRolledBack := s.IsRollback() && s.Pinned.ID == catalog.StackPinned && s.Applied != nil
 	hasFailed := s.Outcome.Kind == state.Stalled || s.Outcome.Kind == state.RolledBack
 	return isRolledBack && !hasFailed && op.Revision == ""
 }

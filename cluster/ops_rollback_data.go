@@ -7,6 +7,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/data/workflow"
 	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/operate"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -15,7 +16,7 @@ import (
 // This file checks a rollback with data before it stops anything. Its release is applied only after the restore.
 
 // holdsOfRestoredData are about a service that would lose sight of its data, which a restore replaces anyway.
-var holdsOfRestoredData = []string{"data.starts-empty", "data.hidden", "data.replaced", "data.moved"}
+var holdsOfRestoredData = []string{catalog.DataStartsEmpty, catalog.DataHidden, catalog.DataReplaced, catalog.DataMoved}
 
 // checkDataRollback applies policy and, unless the operation is forced, the holds that the restore does not settle.
 func (n *Node) checkDataRollback(ctx context.Context, op api.Operation) error {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/operate"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
@@ -42,16 +43,16 @@ func (l *leader) controlRollout(ctx context.Context, op api.Operation) (api.Resu
 		switch {
 		case op.Kind == api.OpAbort:
 			item = operate.Abort(v, op.Stack, name, state.Reason{
-				ID:      rollout.ReasonAborted,
+				ID:      catalog.RolloutAborted,
 				Message: "aborted: " + cmp.Or(op.Reason, "by "+op.Actor),
 			}, now)
-		case op.Kind == api.OpPause && rollout.Pause(&next, state.Reason{ID: rollout.ReasonHalted,
+		case op.Kind == api.OpPause && rollout.Pause(&next, state.Reason{ID: catalog.RolloutHalted,
 			Message: "paused: " + cmp.Or(op.Reason, "by "+op.Actor),
 		}.Advise("run `gitopsctl promote %s` to continue", key)):
 			item = state.Item{state.Put(key, e.Version, next)}
 		case op.Kind == api.OpPromote && rollout.Promote(&next, &target.Value.Service, op.Full, now):
 			item = state.Item{state.Put(key, e.Version, next)}
-			if why := operate.RestartDelay(v, v.Stacks.Ref(op.Stack).Value, next); why.ID == rollout.ReasonPolicy {
+			if why := operate.RestartDelay(v, v.Stacks.Ref(op.Stack).Value, next); why.ID == catalog.PolicyDenied {
 				denial = ", but it updates no further task while policy denies it: " + why.Message
 			}
 		}
@@ -115,7 +116,7 @@ func (l *leader) retry(ctx context.Context, op api.Operation) (api.Result, error
 		Stack: op.Stack, Service: op.Service, ID: originalID(op), Why: requestedBy(op),
 	}, l.Now().Log)
 	if err != nil && st.Value.Wanted.Verdict.Deny {
-		return api.Result{}, api.Deniedf(rollout.ReasonPolicy, "%v", err)
+		return api.Result{}, api.Deniedf(catalog.PolicyDenied, "%v", err)
 	}
 	if err != nil {
 		return api.Result{}, api.Conflictf("%v", err)

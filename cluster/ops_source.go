@@ -14,7 +14,6 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
 	"github.com/gitopsd/gitopsd/cluster/deploy/forge"
 	"github.com/gitopsd/gitopsd/cluster/deploy/localsource"
-	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/operate"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -169,8 +168,8 @@ func (l *leader) approveRevision(ctx context.Context, op api.Operation) (api.Res
 		return api.Result{}, api.NotFoundf("source", name, control.Keys(v.Sources))
 	case len(e.Value.Waiting) == 0:
 		return api.Result{}, api.Conflictf("source %s has no revision waiting for approval", name)
-	case e.Value.Waiting[0].ID == accept.ReasonUnsigned:
-		return api.Result{}, api.Deniedf(accept.ReasonUnsigned,
+	case e.Value.Waiting[0].ID == catalog.SourceUnsigned:
+		return api.Result{}, api.Deniedf(catalog.SourceUnsigned,
 			"a commit with a missing or unknown signature cannot be approved; sign it, "+
 				"or allow its signer with `gitopsctl source set NAME --signers-file FILE`")
 	case op.Revision != "" && !strings.HasPrefix(e.Value.Seen.Commit, op.Revision):

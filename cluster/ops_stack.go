@@ -7,10 +7,9 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
-	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/images"
 	"github.com/gitopsd/gitopsd/reconcile/operate"
-	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -32,7 +31,7 @@ func (l *leader) setTracking(ctx context.Context, op api.Operation) (api.Result,
 	var item state.Item
 	switch op.Kind {
 	case api.OpSuspend:
-		next.Suspended = new(state.Reason{ID: plan.ReasonSuspended, Message: "suspended: " + reason}.
+		next.Suspended = new(state.Reason{ID: catalog.StackSuspended, Message: "suspended: " + reason}.
 			Advise("run `gitopsctl resume %s` to sync from Git again", op.Stack))
 		message = op.Stack + " suspended: new commits are not applied, but failed tasks are still replaced"
 	case api.OpResume:
@@ -158,7 +157,7 @@ func (l *leader) restartServices(
 // describeDelay says why a requested restart has not begun.
 func describeDelay(stack, service string, why state.Reason) string {
 	message := "the restart of " + state.ServiceKey(stack, service) + " waits: " + why.Message
-	if why.ID == converge.ReasonDependedOn {
+	if why.ID == catalog.DependsOnFailed {
 		message += "; run `gitopsctl retry " + stack + "`"
 	}
 	return message

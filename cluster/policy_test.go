@@ -12,11 +12,9 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/api/report"
-	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
 	"github.com/gitopsd/gitopsd/fixtures/scenario"
 	"github.com/gitopsd/gitopsd/policy"
-	"github.com/gitopsd/gitopsd/reconcile/accept"
-	"github.com/gitopsd/gitopsd/reconcile/rollout"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -60,7 +58,7 @@ func TestPlanGate(t *testing.T) {
 	r.status("blog", status.Synced, "")
 	r.push("fleet", revision{id: "c2", stacks: "shop\n  web web:2 monitor=1ms\n  new new:1 monitor=1ms\nblog\n  www www:2 monitor=1ms\nwiki\n  w w:1 monitor=1ms"})
 	st := r.status("shop", status.Blocked, "web would be replaced on a Friday. Wait until Monday. [custom/fridays]")
-	if st.Reasons[0].ID != rollout.ReasonPolicy || st.Health != status.Healthy {
+	if st.Reasons[0].ID != catalog.PolicyDenied || st.Health != status.Healthy {
 		t.Errorf("%+v", st)
 	}
 	r.status("blog", status.Synced, "")
@@ -227,7 +225,7 @@ func TestPolicySource(t *testing.T) {
 	r.start(s)
 	r.until("the source waits for the policy", func(v *state.View) bool {
 		e, _ := v.Sources.Get("fleet")
-		return e.Value.Trouble != nil && e.Value.Trouble.ID == admission.ReasonNoPolicy
+		return e.Value.Trouble != nil && e.Value.Trouble.ID == catalog.PolicyMissing
 	})
 	if n := r.View().Stacks.Len(); n != 0 {
 		t.Fatalf("%d stacks were accepted without the policy", n)
@@ -253,7 +251,7 @@ func TestPolicySource(t *testing.T) {
 	r.push("rules", revision{id: "p3", policy: broken})
 	r.until("the broken policy is refused in words", func(v *state.View) bool {
 		e, _ := v.Sources.Get("rules")
-		return e.Value.Trouble != nil && e.Value.Trouble.ID == accept.ReasonBadPolicy && strings.Contains(e.Value.Trouble.Message, "noweb.rego:1") &&
+		return e.Value.Trouble != nil && e.Value.Trouble.ID == catalog.PolicyBroken && strings.Contains(e.Value.Trouble.Message, "noweb.rego:1") &&
 			e.Value.Accepted.Commit == scenario.Commit("p2")
 	})
 	if _, err := r.Operate(t.Context(), api.Operation{Kind: api.OpSync, ID: "sync", Source: "rules"}); api.KindOf(err) != api.Denied || !strings.Contains(err.Error(), "noweb.rego:1") {
@@ -274,7 +272,7 @@ func TestPolicySource(t *testing.T) {
 	r.start(s)
 	r.until("the source waits for the policy again", func(v *state.View) bool {
 		e, _ := v.Sources.Get("fleet")
-		return e.Value.Trouble != nil && e.Value.Trouble.ID == admission.ReasonNoPolicy
+		return e.Value.Trouble != nil && e.Value.Trouble.ID == catalog.PolicyMissing
 	})
 	r.push("rules", revision{id: "p2", policy: fstest.MapFS{"noweb.rego": noWeb}})
 	r.status("wiki", status.Blocked, "custom/noweb")
@@ -390,7 +388,7 @@ func TestRollbackToWhatPolicyDenies(t *testing.T) {
 	})
 	showsDenial := func(v *state.View) bool {
 		return slices.ContainsFunc(r.policyFeature().Notices(v), func(n api.Notice) bool {
-			return n.Stack == "shop" && n.ID == rollout.ReasonPolicy && strings.Contains(n.Message, "custom/old")
+			return n.Stack == "shop" && n.ID == catalog.PolicyDenied && strings.Contains(n.Message, "custom/old")
 		})
 	}
 	r.until("the denial is shown", showsDenial)

@@ -11,7 +11,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/member/recovery"
 	"github.com/gitopsd/gitopsd/cluster/store"
 	"github.com/gitopsd/gitopsd/cluster/store/blob"
-	"github.com/gitopsd/gitopsd/reconcile/plan"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -90,13 +90,13 @@ func kept(spec state.Spec) state.Item {
 	const hash = "5bec000000000000000000000000000000000000000000000000000000000000"
 	return state.Item{
 		state.Set(hash, spec), state.Set("release-1", state.Release{Stack: manifest.Stack{Name: "shop"}, Services: map[string]string{"web": hash}}),
-		state.Set("shop", state.Stack{Name: "shop", Source: "none", Suspended: &state.Reason{ID: plan.ReasonSuspended}, History: []state.Outcome{{Release: "release-1"}}}),
+		state.Set("shop", state.Stack{Name: "shop", Source: "none", Suspended: &state.Reason{ID: catalog.StackSuspended}, History: []state.Outcome{{Release: "release-1"}}}),
 	}
 }
 
 // goes is a volume that a node is to remove as soon as it is back.
 func goes() state.Item {
-	why := state.Reason{ID: plan.ReasonPruned}
+	why := state.Reason{ID: catalog.ReasonPrune}
 	return state.Item{state.Set("n-away/volume/old", state.Volume{Name: "old", Kind: manifest.MountVolume, Stack: "gone", Node: "n-away", Own: true, Orphan: true, Removing: &why, Stuck: &why})}
 }
 

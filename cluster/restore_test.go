@@ -14,6 +14,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/member/recovery"
 	"github.com/gitopsd/gitopsd/fixtures/scenario"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
 )
@@ -106,7 +107,7 @@ func (o *outage) expectPause(cause string) {
 	}()
 	o.restored.until("the pause names "+cause, func(*state.View) bool {
 		c := o.restored.Conditions()
-		return len(c) == 1 && c[0].ID == recovery.ReasonPending && strings.Contains(c[0].Message, cause)
+		return len(c) == 1 && c[0].ID == catalog.RestorePending && strings.Contains(c[0].Message, cause)
 	})
 }
 

@@ -25,6 +25,7 @@ import (
 	"github.com/gitopsd/gitopsd/fixtures/wait"
 	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile/accept"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/cron"
@@ -149,7 +150,7 @@ func (h *hub) Load(_ context.Context, src admission.Source, rev manifest.Revisio
 		in.Bundle.Blobs = map[string]manifest.BlobRef{blob.Digest([]byte(r.file)): {Data: []byte(r.file), Size: int64(len(r.file))}}
 	}
 	if r.unsigned && src.Verify != "" {
-		out.Unsigned = &state.Reason{ID: accept.ReasonUnsigned, Message: "it is not signed, and this source requires a signature (" + src.Verify + ")"}
+		out.Unsigned = &state.Reason{ID: catalog.SourceUnsigned, Message: "it is not signed, and this source requires a signature (" + src.Verify + ")"}
 	}
 	if src.Policy {
 		out.Policy, err = policy.LoadSource(r.policy)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -43,7 +44,7 @@ func (u *unreadableRecords) find(v *state.View) []string {
 func (u *unreadableRecords) notices(v *state.View) (out []api.Notice) {
 	add := func(stack, message, action string) {
 		out = append(out, api.Notice{
-			Stack: stack, Reason: state.Reason{ID: state.ReasonUnreadable, Message: message},
+			Stack: stack, Reason: state.Reason{ID: catalog.RecordUnreadable, Message: message},
 			Severity: api.SeverityError, Action: "upgrade all nodes to the same version; if this remains, " + action,
 		})
 	}
@@ -60,7 +61,7 @@ func (u *unreadableRecords) notices(v *state.View) (out []api.Notice) {
 	}
 	if len(others) > 0 {
 		add("", "cannot read "+state.Count(len(others), "record")+" of the cluster state: "+state.ListSome(others),
-			"see `gitopsctl explain "+state.ReasonUnreadable+"`")
+			"see `gitopsctl explain "+catalog.RecordUnreadable+"`")
 	}
 	return out
 }

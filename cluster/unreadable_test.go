@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/team"
 )
@@ -24,7 +25,7 @@ func TestRecordsOfANewerBuild(t *testing.T) {
 		}
 		raw := func(key, data string) state.Change { return state.Set(key, state.Record{Data: json.RawMessage(data)}) }
 		unreadable := func() []api.Notice {
-			return slices.DeleteFunc(b.Notices(b.View()), func(n api.Notice) bool { return n.ID != state.ReasonUnreadable })
+			return slices.DeleteFunc(b.Notices(b.View()), func(n api.Notice) bool { return n.ID != catalog.RecordUnreadable })
 		}
 		hold, scope := state.Holds.Key("shop/user"), team.SecretScopes.Key("token")
 

@@ -10,6 +10,7 @@ import (
 	"github.com/gitopsd/gitopsd/fixtures/scenario"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/accept"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -40,7 +41,7 @@ func TestOwnedIsToldWithItsSource(t *testing.T) {
 	w := judged(t, "shop\n  web web:1")
 	w.accept(intake(t, "two", "d1", "shop\n  web web:9\nblog\n  www www:1"))
 	two, _ := w.view().Sources.Get("two")
-	if ps := two.Value.Problems; len(ps) != 1 || ps[0].Rule != accept.ReasonOwned || ps[0].Stack != "shop" || ps[0].Severity != manifest.Error {
+	if ps := two.Value.Problems; len(ps) != 1 || ps[0].Rule != catalog.StackOwned || ps[0].Stack != "shop" || ps[0].Severity != manifest.Error {
 		t.Errorf("the source's problems are %v", ps)
 	}
 	w.accept(intake(t, "two", "d2", "blog\n  www www:1"))
@@ -59,7 +60,7 @@ func TestPlanOfFilesWaitsForAPerson(t *testing.T) {
 		t.Fatal(err)
 	}
 	first := p.Steps[0]
-	if first.Action != plan.ActWait || first.Reason.ID != accept.ReasonBudget || !strings.HasSuffix(first.Reason.Message, "`gitopsctl approve one`") {
+	if first.Action != plan.ActWait || first.Reason.ID != catalog.PruneBudget || !strings.HasSuffix(first.Reason.Message, "`gitopsctl approve one`") {
 		t.Errorf("the plan begins with %s: %s", first.Action, first.Reason)
 	}
 	if !slices.ContainsFunc(p.Steps, func(s plan.Step) bool { return s.Action == plan.ActRemove && s.Stack == "shop" }) {

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gitopsd/gitopsd/reconcile/plan"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -60,7 +60,7 @@ func TestUpdateReplacesTheTasksThatFit(t *testing.T) {
 			}
 			r.expect("")
 			r.expectImages("web:2 web:2 web:2")
-			r.expectText(r.do("status", ""), plan.ReasonNoPlace)
+			r.expectText(r.do("status", ""), catalog.TaskUnplaced)
 		})
 	}
 }
@@ -93,7 +93,7 @@ func TestCanaryOutlastsALackOfRoom(t *testing.T) {
 	r.do("load shop/web 60 for=1m", "")
 	r.expect("shop open")
 	svc := r.view().Services.Ref("shop/web").Value
-	if svc.Step == state.StepPaused || svc.Reason.ID != plan.ReasonNoPlace {
+	if svc.Step == state.StepPaused || svc.Reason.ID != catalog.TaskUnplaced {
 		t.Errorf("the canary is %s with the reason %q, want it to go on and to ask for room", svc.Step, svc.Reason)
 	}
 	r.do("node n4 block=10.4.0.0/20", "")

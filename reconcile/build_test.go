@@ -6,6 +6,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/builds"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/operate"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -23,7 +24,7 @@ func TestCommitDuringBuildNeedsItsOwnApproval(t *testing.T) {
 	}
 	push("c2")
 	e, _ := w.view().Stacks.Get("shop")
-	e.Value.Approved, e.Value.Waits = e.Value.Wanted.Approval(), &state.Reason{ID: builds.ReasonBuilding}
+	e.Value.Approved, e.Value.Waits = e.Value.Wanted.Approval(), &state.Reason{ID: catalog.BuildRunning}
 	w.put(state.Set("shop", e.Value))
 	push("c3")
 	if items := builds.Plan(w.view(), 0); len(items) > 0 {
@@ -83,27 +84,27 @@ func TestBuildGate(t *testing.T) {
 
 	in.Format = 4
 	w.accept(in)
-	expect(accept.ReasonUpgrade, "")
+	expect(catalog.StackUpgrade, "")
 	in.Format = 0
 	w.accept(in)
-	expect(plan.ReasonApproval, "")
+	expect(catalog.StackApproval, "")
 	approved := stack()
 	approved.Approved = approved.Wanted.Approval()
 	w.put(state.Set("shop", approved))
-	expect(builds.ReasonBuilding, builds.BuildPending)
+	expect(catalog.BuildRunning, builds.BuildPending)
 
 	update(func(b *builds.Build) { b.Phase, b.Node = builds.BuildRunning, "s1" })
-	expect(builds.ReasonBuilding, builds.BuildRunning)
+	expect(catalog.BuildRunning, builds.BuildRunning)
 	server.Gone = &state.Gone{Since: w.now}
 	w.put(state.Set("s1", server))
-	expect(builds.ReasonBuilding, builds.BuildPending)
+	expect(catalog.BuildRunning, builds.BuildPending)
 	update(func(b *builds.Build) { b.Declined = []string{"s2"} })
-	expect(builds.ReasonNoBuilder, builds.BuildPending)
+	expect(catalog.BuildUnavailable, builds.BuildPending)
 
 	update(func(b *builds.Build) { b.Phase, b.Declined = builds.BuildFailed, nil })
-	expect(builds.ReasonBuildFailed, builds.BuildFailed)
+	expect(catalog.BuildFailed, builds.BuildFailed)
 	w.put(operate.RetryBuilds(w.view(), "shop")...)
-	expect(builds.ReasonBuilding, builds.BuildPending)
+	expect(catalog.BuildRunning, builds.BuildPending)
 	update(func(b *builds.Build) { b.Phase = builds.BuildSucceeded })
 	expect("", builds.BuildSucceeded)
 	if e, _ := w.view().Specs.Get(record().Spec); len(e.Value.Platforms) != 1 || e.Value.Platforms[0] != "linux/arm64" {

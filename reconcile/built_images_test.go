@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/builds"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/images"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -315,11 +316,11 @@ func TestRepeatedBuildStaysReported(t *testing.T) {
 			t.Fatalf("the stack waits for %+v, want %s", b.stack().Waits, reason)
 		}
 	}
-	expect(builds.ReasonBuilding, func(r *builds.Build) { r.Waits, r.Awaits = 1, "base image: away" })
+	expect(catalog.BuildRunning, func(r *builds.Build) { r.Waits, r.Awaits = 1, "base image: away" })
 	b.expectText(b.stack().Waits.Message, "base image: away")
-	expect(builds.ReasonBuildFailed, func(r *builds.Build) { r.Failures, r.Error = 1, "exit code: 7" })
+	expect(catalog.BuildFailed, func(r *builds.Build) { r.Failures, r.Error = 1, "exit code: 7" })
 	b.expectText(b.do("status", ""), "gitopsctl retry shop")
-	expect(builds.ReasonBuildFailed, func(r *builds.Build) { r.Phase, r.Node = builds.BuildRunning, "n1" })
+	expect(catalog.BuildFailed, func(r *builds.Build) { r.Phase, r.Node = builds.BuildRunning, "n1" })
 	b.do("retry shop", "")
-	expect(builds.ReasonBuilding, func(*builds.Build) {})
+	expect(catalog.BuildRunning, func(*builds.Build) {})
 }

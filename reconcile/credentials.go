@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/internal/transition"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
@@ -70,7 +71,7 @@ func (s *serviceRun) rotateCredentials(
 		s.plan.Steps = append(s.plan.Steps[:steps], slices.DeleteFunc(s.plan.Steps[steps:], func(st plan.Step) bool {
 			return st.Action == plan.ActRefuse
 		})...)
-		svc.Unrotated = cmp.Or(svc.Unrotated, plan.Reasonf(rollout.ReasonUnrotated,
+		svc.Unrotated = cmp.Or(svc.Unrotated, plan.Reasonf(catalog.TaskCredentialsHeld,
 			"a task with new credentials cannot be placed: ").Quote(apart.Reason))
 	}
 	if svc.FormerStable != "" && svc.FailedStable == "" {
@@ -90,7 +91,7 @@ func (s *serviceRun) mayRotate(slots []rollout.Slot) bool {
 	for _, slot := range slots {
 		for i := range slot.Tasks {
 			t := &slot.Tasks[i]
-			isSuccessor := t.Why.ID == rollout.ReasonRotated && t.Done.IsZero()
+			isSuccessor := t.Why.ID == catalog.TaskCredentials && t.Done.IsZero()
 			if isSuccessor || hasCredentials && s.rotationRules(t.Spec).Needs.Newest > 0 {
 				return true
 			}

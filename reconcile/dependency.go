@@ -3,6 +3,7 @@ package reconcile
 import (
 	"cmp"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/dependency"
@@ -39,7 +40,7 @@ func (s *serviceRun) restartAfterDependencies(svc *state.Service, target *manife
 			seen = newest
 			transition.RestartForDependency(svc, s.now.Log)
 			s.addStep(plan.Step{Action: plan.ActReplace, Cause: plan.CauseRevision, Service: s.service, Revision: svc.Revision,
-				Reason: plan.Reasonf(rollout.ReasonRestart, "dependency %s was replaced (depends_on with restart: true)",
+				Reason: plan.Reasonf(catalog.TaskRestart, "dependency %s was replaced (depends_on with restart: true)",
 					dep.Service)})
 		}
 		if svc.After == nil {
@@ -54,7 +55,7 @@ func (s *serviceRun) restartAfterDependencies(svc *state.Service, target *manife
 func (s *stackRun) recheckGate(t *rollout.Task) {
 	why := t.Report.Reason
 	isBlocked := t.Report.Phase == state.PhaseWaiting && !converge.OfStack(why) &&
-		(why.ID == converge.ReasonDependedOn || why.ID == converge.ReasonSuperseded)
+		(why.ID == catalog.DependsOnFailed || why.ID == catalog.TaskSuperseded)
 	if !isBlocked && converge.HasBegun(t.Report) {
 		return
 	}

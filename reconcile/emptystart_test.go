@@ -5,8 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/gitopsd/gitopsd/reconcile"
-	"github.com/gitopsd/gitopsd/reconcile/accept"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/gc"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -63,7 +62,7 @@ func TestEmptyStartsCompareDirectories(t *testing.T) {
 		w.deployRouted("fleet", mountingStack(c.before))
 		w.deployRouted("fleet", mountingStack(c.after))
 		waiting := w.awaitedApprovals()
-		if got := len(waiting) > 0 && waiting[0].ID == accept.ReasonStartsEmpty; got != c.needsApproval {
+		if got := len(waiting) > 0 && waiting[0].ID == catalog.DataStartsEmpty; got != c.needsApproval {
 			t.Errorf("%+v: the source waits for %v", c, waiting)
 		}
 	}
@@ -93,7 +92,7 @@ func TestExternalVolumesSteerPlacement(t *testing.T) {
 	}
 	found("n1", map[string]bool{"other": true})
 	w.deployRouted("fleet", mountingStack("external:pg:/data"))
-	if o := w.view().Stacks.Ref("shop").Value.Outcome; o.Kind != state.Stalled || o.Reason.ID != reconcile.ReasonVolumeNotFound {
+	if o := w.view().Stacks.Ref("shop").Value.Outcome; o.Kind != state.Stalled || o.Reason.ID != catalog.VolumeNotFound {
 		t.Errorf("without the volume, the outcome is %+v", o)
 	}
 	decided := w.view().Index

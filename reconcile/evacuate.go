@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
@@ -49,7 +50,7 @@ func (s *serviceRun) displacementReason(target *manifest.Service, n *schedule.No
 // causeOf classifies a reason. Changes forced by nodes count as healing.
 func causeOf(why state.Reason) plan.Cause {
 	switch why.ID {
-	case plan.ReasonDisplaced, plan.ReasonNodeGone, plan.ReasonPreempted, plan.ReasonRebalanced, rollout.ReasonRotated:
+	case plan.ReasonDisplaced, catalog.TaskNodeGone, plan.ReasonPreempted, plan.ReasonRebalanced, catalog.TaskCredentials:
 		return plan.CauseHeal
 	}
 	return plan.CauseRevision

@@ -11,7 +11,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/gitopsd/gitopsd/reconcile/accept"
-	"github.com/gitopsd/gitopsd/reconcile/plan"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -76,7 +76,7 @@ func (w *world) follows(rt *rapid.T, data *string) {
 	}
 	refused := func(service string) bool {
 		svc, _ := v.Services.Get("shop/" + service)
-		return svc.Value.Reason.ID == plan.ReasonNoPlace
+		return svc.Value.Reason.ID == catalog.TaskUnplaced
 	}
 	var eligible []string
 	for id, e := range v.Nodes.All() {

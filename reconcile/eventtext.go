@@ -4,9 +4,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/jobs"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
-	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -15,7 +15,7 @@ import (
 func WordEvents(v *state.View, planned *plan.Plan) {
 	planned.Steps = slices.DeleteFunc(slices.Clone(planned.Steps), func(s plan.Step) bool { return isFrequentTick(v, &s) })
 	for i := range planned.Steps {
-		if s := &planned.Steps[i]; s.Action == plan.ActCreate && s.Reason.ID == rollout.ReasonMissing && s.Node != "" {
+		if s := &planned.Steps[i]; s.Action == plan.ActCreate && s.Reason.ID == catalog.TaskMissing && s.Node != "" {
 			s.Reason.Message = "created on " + v.NodeName(s.Node)
 		}
 	}

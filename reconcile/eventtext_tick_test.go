@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/jobs"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -20,7 +21,7 @@ func TestFrequentTicksAreNoEvents(t *testing.T) {
 		}
 		plan := plan.Plan{Steps: []plan.Step{
 			{Stack: "shop", Service: "job", Reason: state.Reason{ID: jobs.ReasonTick}},
-			{Stack: "shop", Service: "job", Reason: state.Reason{ID: jobs.ReasonMissed}},
+			{Stack: "shop", Service: "job", Reason: state.Reason{ID: catalog.JobMissed}},
 		}}
 		if reconcile.WordEvents(s.View(), &plan); len(plan.Steps) != want {
 			t.Errorf("every %s: the events are %v, want %d", interval, plan.Steps, want)

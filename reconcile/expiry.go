@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/internal/transition"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -32,7 +33,7 @@ func (s *stackRun) expiredCredentials(svc *state.Service, target *manifest.Servi
 
 // restartAfterExpiry has a rollout that resumes replace the tasks that it started with expired credentials.
 func (s *serviceRun) restartAfterExpiry(svc *state.Service, target *manifest.Service) {
-	hasWaited := svc.Step == state.StepPaused && svc.Reason.ID == state.ReasonExpired
+	hasWaited := svc.Step == state.StepPaused && svc.Reason.ID == catalog.SecretStoreExpired
 	if hasWaited && s.holdReason(svc, target).ID == "" {
 		svc.Restart++
 		transition.Resume(svc, s.rollbackReason(*svc), s.now.Log)

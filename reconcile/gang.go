@@ -3,6 +3,7 @@ package reconcile
 import (
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/transition"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
@@ -136,7 +137,7 @@ func (s *serviceRun) awaitsGang(svc *state.Service, spec *manifest.Service) (wai
 		other, _ := s.v.Services.Get(state.ServiceKey(s.name, at.service))
 		hasFailed := at.task != nil && other.Value.Step == state.StepPaused && slices.Contains(other.Value.Failed, at.task.ID)
 		if hasFailed && svc.Step == state.StepUpdating {
-			transition.Pause(svc, plan.PassOn(plan.ReasonJobFailed, "gang "+spec.JobLimit.Gang+" cannot start: ", other.Value.Reason))
+			transition.Pause(svc, plan.PassOn(catalog.JobFailed, "gang "+spec.JobLimit.Gang+" cannot start: ", other.Value.Reason))
 		}
 	}
 	return waits

@@ -7,6 +7,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/builds"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/ties"
@@ -73,7 +74,7 @@ func (s *stackRun) passGate() bool {
 	s.recordBuildPlatforms()
 	s.relocations = append(accept.UpdateWanted(s.v, st), deployment.RestartRelocated(s.v, st, *rel, s.now.Log)...)
 	deployment.Follow(st, state.Applied{Revision: w.Revision, Release: st.Wanted.Release}, s.now.Log)
-	addStep(plan.ActAccept, plan.CauseRevision, plan.Reasonf(plan.ReasonRevision, "deploying %s", st.Outcome.Change()))
+	addStep(plan.ActAccept, plan.CauseRevision, plan.Reasonf(catalog.ReasonRevision, "deploying %s", st.Outcome.Change()))
 	return true
 }
 
@@ -95,7 +96,7 @@ func (s *stackRun) waitReason(rel *state.Release) *state.Reason {
 	if deployment.GateOf(s.v, &s.next, rel).Gated() {
 		why = s.gateReason(rel)
 	}
-	if why != nil && why.ID == plan.ReasonApproval {
+	if why != nil && why.ID == catalog.StackApproval {
 		return why
 	}
 	if absent := deployment.AwaitedNode(s.v, &rel.Stack); absent != nil && !s.next.Wanted.Removal() {
@@ -109,10 +110,10 @@ func (s *stackRun) buildReason() *state.Reason {
 	for _, c := range builds.BuiltContainers(s.v, builds.SpecsOfRelease(s.v, s.next.Wanted.Release)...) {
 		switch b := builds.Of(s.v, s.name, c); {
 		case b.Phase == builds.BuildFailed || b.Error != "":
-			return new(plan.Reasonf(builds.ReasonBuildFailed, "the build of %s failed: %s", c.Name, b.Error).
+			return new(plan.Reasonf(catalog.BuildFailed, "the build of %s failed: %s", c.Name, b.Error).
 				Advise("see `gitopsctl build logs %s/%s`; push a fix, or run `gitopsctl retry %[1]s`", s.name, b.Container))
 		case b.Phase == builds.BuildPending && len(b.Builders(s.v)) == 0:
-			return new(plan.Reasonf(builds.ReasonNoBuilder, "%s must be built, but no server has BuildKit", c.Name).
+			return new(plan.Reasonf(catalog.BuildUnavailable, "%s must be built, but no server has BuildKit", c.Name).
 				Advise("install buildkitd and buildctl in the PATH of gitopsd on a server"))
 		case b.Awaits != "":
 			waiting = append(waiting, c.Name+" (waiting for its "+b.Awaits+")")
@@ -123,7 +124,7 @@ func (s *stackRun) buildReason() *state.Reason {
 	if len(waiting) == 0 {
 		return nil
 	}
-	return new(plan.Reasonf(builds.ReasonBuilding, "building %s", strings.Join(waiting, ", ")))
+	return new(plan.Reasonf(catalog.BuildRunning, "building %s", strings.Join(waiting, ", ")))
 }
 
 // recordBuildPlatforms restricts the wanted services to the platforms that they were built for.

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/answers"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
@@ -94,9 +95,6 @@ func (s *serviceRun) predecessors(node string, svc *state.Service, target *manif
 	return out
 }
 
-// ReasonDataInUse is given while a service that is no longer in Git holds the data of a new task.
-const ReasonDataInUse = "volume.in-use"
-
 // dataInUse returns why a task cannot be created on a node yet, or the zero Reason. After a stack is renamed or a
 // service moves to another stack, the old service can still write to its data.
 func (s *serviceRun) dataInUse(node string, svc *state.Service, target *manifest.Service) state.Reason {
@@ -109,10 +107,10 @@ func (s *serviceRun) dataInUse(node string, svc *state.Service, target *manifest
 		switch {
 		case isHandedOver, old.Stack == s.name && (mayShare || s.isKept):
 		case w.IsRetained:
-			return plan.Reasonf(ReasonDataInUse, "%s is no longer in Git but still uses the data mounted at %s", old.Key(), w.Target).
+			return plan.Reasonf(catalog.VolumeInUse, "%s is no longer in Git but still uses the data mounted at %s", old.Key(), w.Target).
 				Advise("run `gitopsctl stop %s` to hand the data over and keep it stopped, or set x-gitops.shareData", old.Key())
 		case s.dry == nil: // otherwise it is gone after the plan
-			return plan.Reasonf(ReasonDataInUse, "waiting for %s to stop and release the data mounted at %s", old.ID, w.Target)
+			return plan.Reasonf(catalog.VolumeInUse, "waiting for %s to stop and release the data mounted at %s", old.ID, w.Target)
 		}
 	}
 	if s.next.Pinned == nil && !s.isOutgoing() { // no guard has checked what a rollback starts
@@ -130,7 +128,7 @@ func (s *serviceRun) dataInUse(node string, svc *state.Service, target *manifest
 		return state.Reason{}
 	}
 	if w != nil && (s.isKept || !s.goes(w.Task.Key())) {
-		return plan.Reasonf(ReasonDataInUse, "%s now uses the data mounted at %s", w.Task.Key(), w.Target).
+		return plan.Reasonf(catalog.VolumeInUse, "%s now uses the data mounted at %s", w.Task.Key(), w.Target).
 			Advise("run `gitopsctl stop %s` to return the data to this service, and keep it stopped: two writers damage data",
 				w.Task.Key())
 	}
@@ -219,7 +217,7 @@ func (s *serviceRun) stopPredecessors(t rollout.Task, svc *state.Service, target
 			was.Baseline = cmp.Or(answers.Baseline(s.v, r.Service), was.Baseline) // in case it returns
 			item = append(item, state.Put(r.Service, e.Version, was))
 		}
-		why := plan.Reasonf(plan.ReasonPruned, "removed from Git in %s, and %s needs its ports, data or resources",
+		why := plan.Reasonf(catalog.ReasonPrune, "removed from Git in %s, and %s needs its ports, data or resources",
 			s.next.Applied.Revision, t.ID)
 		item = append(item, s.stopTask(r.task, r.version, plan.CausePrune, why))
 	}

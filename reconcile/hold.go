@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/answers"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
@@ -122,7 +123,7 @@ func (s *stackRun) lockedVolume(target *manifest.Service, slot int) state.Reason
 		for _, key := range hold.Value.Volumes {
 			e, ok := s.v.Volumes.Get(key)
 			if ok && !data.IsOfOtherSlot(e.Value, target.Name, slot) && data.UsesCopy(s.v, s.name, target, e.Value) {
-				return plan.Reasonf(plan.ReasonNoPlace, "volume %s is locked", e.Value.Name).Advise("see `gitopsctl volume operations`")
+				return plan.Reasonf(catalog.TaskUnplaced, "volume %s is locked", e.Value.Name).Advise("see `gitopsctl volume operations`")
 			}
 		}
 	}

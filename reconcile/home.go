@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/machine"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
@@ -173,9 +174,6 @@ func (s *serviceRun) chooseForGroup(ask schedule.Ask, linked []data.User, slot i
 	return ""
 }
 
-// ReasonVolumeNotFound is given for a service whose external volume is on no node.
-const ReasonVolumeNotFound = "volume.not-found"
-
 // findExternal returns the node that a slot without recorded data must use, or why it must wait. It returns neither if
 // any node will do, or if some node does not report its directories.
 func (s *serviceRun) findExternal(spec *manifest.Service) (node string, blocker state.Reason) {
@@ -203,7 +201,7 @@ func (s *serviceRun) findExternal(spec *manifest.Service) (node string, blocker 
 			}
 		}
 		if len(withDirectory) == 0 && len(candidates) > 0 {
-			return "", plan.Reasonf(ReasonVolumeNotFound, "no node that can run %s has the external volume %s", s.key, m.Source).
+			return "", plan.Reasonf(catalog.VolumeNotFound, "no node that can run %s has the external volume %s", s.key, m.Source).
 				Advise("put its data into volumes/%s below the data directory of one node, "+
 					"or create that directory to start empty", m.Source)
 		}

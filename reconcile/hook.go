@@ -3,11 +3,11 @@ package reconcile
 import (
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/dependency"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
-	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -83,7 +83,7 @@ func (s *stackRun) hookResult(name string, svc state.Service) (turn, state.Reaso
 	case goesOn:
 		return turnWaits, state.Reason{}
 	case failed != nil:
-		return turnNever, plan.PassOn(plan.ReasonJobFailed, name+" failed: ", *failed)
+		return turnNever, plan.PassOn(catalog.JobFailed, name+" failed: ", *failed)
 	}
 	return turnNow, state.Reason{}
 }
@@ -92,7 +92,7 @@ func (s *stackRun) hookResult(name string, svc state.Service) (turn, state.Reaso
 func (s *stackRun) explainWaitingHook(why state.Reason, service string) state.Reason {
 	stack := &s.release.Stack
 	isInstall := s.next.Stable == nil && len(stack.Charts) > 0
-	if h := stack.Hooks; isInstall && h != nil && h.PostDeploy != "" && h.PostDeploy != service && why.ID == rollout.ReasonDeadline {
+	if h := stack.Hooks; isInstall && h != nil && h.PostDeploy != "" && h.PostDeploy != service && why.ID == catalog.RolloutDeadline {
 		return why.Advise("if the pod needs the hook %s, which waits for it, set `disableWait: true` for the stack in gitops.yaml",
 			h.PostDeploy)
 	}

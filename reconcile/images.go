@@ -3,6 +3,7 @@ package reconcile
 import (
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/images"
 	"github.com/gitopsd/gitopsd/reconcile/migration"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
@@ -116,7 +117,7 @@ func (s *serviceRun) holdForImageData(svc *state.Service, moves []rollout.Move) 
 	if problem == "" {
 		return moves
 	}
-	s.blockUpdate(plan.Reasonf(migration.ReasonImageMovedData, "the new image of %s %s", s.key, problem).
+	s.blockUpdate(plan.Reasonf(catalog.DataImageMoved, "the new image of %s %s", s.key, problem).
 		Advise("to start without that data, run `gitopsctl approve %s`", s.name))
 	return slices.DeleteFunc(slices.Clone(moves), isHandover)
 }

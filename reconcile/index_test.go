@@ -9,6 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -104,7 +105,7 @@ func TestIndexFollowsTheView(t *testing.T) {
 					vol.Name = data.SlotVolumes("a", "x", vol.Slot) + rapid.SampledFrom([]string{"var", "var/lib"}).Draw(rt, "target")
 				}
 				if rapid.IntRange(0, 3).Draw(rt, "removing") == 0 {
-					vol.Removing = &state.Reason{ID: plan.ReasonPruned}
+					vol.Removing = &state.Reason{ID: catalog.ReasonPrune}
 				}
 				key := state.VolumeKey(vol.Node, vol.Kind, vol.Name)
 				put(drop(rt, s.View().Volumes, key, state.Set(key, vol)))

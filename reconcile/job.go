@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/transition"
@@ -84,10 +85,10 @@ func (s *stackRun) lastRun(key, spec string) (completed, failed bool) {
 // cancelReason returns why a task of a rolled-back job must end: a user asked for the rollback, or
 // the task has not started. An automatic rollback lets a started task finish.
 func (s *stackRun) cancelReason(svc *state.Service, t state.Task) state.Reason {
-	isUnstarted := t.Desired == state.DesiredReady || lookup.Report(s.v, t.ID).Reason.ID == rollout.ReasonSuperseded
+	isUnstarted := t.Desired == state.DesiredReady || lookup.Report(s.v, t.ID).Reason.ID == catalog.TaskSuperseded
 	switch pinned := s.entry.Value.Pinned; {
 	case svc.Instead == "" || t.Spec != svc.Instead || t.End.ID != "":
-	case svc.Reason.ID == rollout.ReasonAborted, svc.Bad != "" && isUnstarted:
+	case svc.Reason.ID == catalog.RolloutAborted, svc.Bad != "" && isUnstarted:
 		return svc.Reason
 	case pinned != nil && svc.Bad == "" && (isUnstarted || !deployment.WentBack(s.entry.Value)):
 		return *pinned

@@ -1,8 +1,8 @@
 package reconcile
 
 import (
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
-	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -10,6 +10,6 @@ import (
 // node, so having been ready once is not enough.
 func isBackAfterStop(v *state.View, t *state.Task) bool {
 	r := lookup.Report(v, t.ID)
-	wasInterrupted := r.Reason.ID == state.LocalStop{}.Reason().ID || r.Ended.ID == rollout.ReasonRestart
+	wasInterrupted := r.Reason.ID == state.LocalStop{}.Reason().ID || r.Ended.ID == catalog.TaskRestart
 	return !t.Done.IsZero() && (r.Ready() || !wasInterrupted)
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/machine"
@@ -69,7 +70,7 @@ func (s *serviceRun) reportNewPin(user *machine.Service) {
 	if node == "" || len(user.Eligible()) < 2 || s.homeVolume(user.Spec, 1) != nil {
 		return
 	}
-	why := plan.Reasonf(machine.ReasonPinned, "%s stays on %s and no longer fails over, because it uses %s",
+	why := plan.Reasonf(catalog.PlacementPinned, "%s stays on %s and no longer fails over, because it uses %s",
 		s.key, s.v.NodeName(node), user.Tie)
 	s.addStep(plan.Step{Action: plan.ActUpdate, Cause: plan.CauseHeal, Service: s.service, Node: node, Reason: why})
 }
@@ -112,7 +113,7 @@ func (s *stackRun) blockMovingServices() (isBlocked bool) {
 		}
 		why := run.checkUpdate(&e.Value, s.release.Services[name])
 		// One command moves all the data, so it is reported once.
-		if why.ID != "" && (!isBlocked || why.ID != machine.ReasonDataNotMoved) {
+		if why.ID != "" && (!isBlocked || why.ID != catalog.PlacementDataNotMoved) {
 			run.blockUpdate(why)
 			isBlocked = true
 		}
@@ -124,7 +125,7 @@ func (s *stackRun) blockMovingServices() (isBlocked bool) {
 // following. Its old version has no node meanwhile.
 func (s *serviceRun) followsMovedData(target *manifest.Service, why state.Reason) bool {
 	next := s.ix.spec(s.release.Services[s.service])
-	isAboutMove := why.ID == machine.ReasonDataNotMoved || why.ID == machine.ReasonSuperseded
+	isAboutMove := why.ID == catalog.PlacementDataNotMoved || why.ID == catalog.PlacementSuperseded
 	return isAboutMove && next != nil && !hasSameNodes(target, next) && (len(s.dataBlockers) == 0 || s.awaitsLook)
 }
 
@@ -174,7 +175,7 @@ func (s *serviceRun) checkMachine(spec *manifest.Service, slot int, home data.Ho
 	r := s.machineRequest(user, schedule.Ask{Service: s.key, Spec: spec}, slot, home, nil)
 	t := data.CurrentTask(s.v, state.SlotKey(s.key, slot))
 	r.IsServing = t != nil && t.Desired == state.DesiredRun && !s.isNodeAbsent(t.Node)
-	r.AwaitsRetry = s.next.Outcome.Kind == state.Stalled && s.next.Outcome.Reason.ID == machine.ReasonFilesMissing
+	r.AwaitsRetry = s.next.Outcome.Kind == state.Stalled && s.next.Outcome.Reason.ID == catalog.PlacementFilesMissing
 	return user.Choose(r).Blocker
 }
 

@@ -10,11 +10,10 @@ import (
 	"github.com/cockroachdb/datadriven"
 	"pgregory.net/rapid"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/gc"
 	"github.com/gitopsd/gitopsd/reconcile/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/operate"
-	"github.com/gitopsd/gitopsd/reconcile/plan"
-	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -124,7 +123,7 @@ func (w *world) outlives(rt *rapid.T, data *string) {
 		}
 		if slices.Contains(up, e.Value.Node) {
 			live[e.Value.Service] = append(live[e.Value.Service], e.Value.Node)
-		} else if web, _ := v.Services.Get("shop/web"); e.Value.Service == "web" && !n.Value.Gone.Held && web.Value.Reason.ID != rollout.ReasonAway {
+		} else if web, _ := v.Services.Get("shop/web"); e.Value.Service == "web" && !n.Value.Gone.Held && web.Value.Reason.ID != catalog.TaskNodeAwaited {
 			rt.Fatalf("%s of %s, which is gone and not held, is not replaced", id, e.Value.Node)
 		}
 	}
@@ -133,7 +132,7 @@ func (w *world) outlives(rt *rapid.T, data *string) {
 	}
 	for service, want := range map[string]int{"web": 4, "db": 1} {
 		svc, _ := v.Services.Get("shop/" + service)
-		if len(live[service]) != want && svc.Value.Reason.ID != rollout.ReasonAway {
+		if len(live[service]) != want && svc.Value.Reason.ID != catalog.TaskNodeAwaited {
 			rt.Fatalf("%s is on %v and says %q", service, live[service], svc.Value.Reason)
 		}
 	}
@@ -217,7 +216,7 @@ func TestCollectForgetsRemovedNodes(t *testing.T) {
 	}
 	key := state.VolumeKey(at.Value.Node, "volume", "shop_data")
 	vol, _ := w.view().Volumes.Get(key)
-	vol.Value.Removing = &state.Reason{ID: plan.ReasonPruned, Message: "a person said so"}
+	vol.Value.Removing = &state.Reason{ID: catalog.ReasonPrune, Message: "a person said so"}
 	w.put(append(item, state.Put(key, vol.Version, vol.Value))...)
 	w.settle(false)
 	w.propose(gc.Collect(w.view()))

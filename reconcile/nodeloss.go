@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/lease"
 	"github.com/gitopsd/gitopsd/reconcile/nodes"
@@ -156,7 +157,7 @@ const reportGrace = 5 * time.Second
 
 // hasStaleMember reports whether the update of a set has waited for a node that has only just returned.
 func (s *serviceRun) hasStaleMember(svc *state.Service, target *manifest.Service, slots []rollout.Slot) bool {
-	hasWaited := svc.Step == state.StepPaused && svc.Reason.ID == rollout.ReasonAway
+	hasWaited := svc.Step == state.StepPaused && svc.Reason.ID == catalog.TaskNodeAwaited
 	if !hasWaited || !rollout.UpdatesOneMember(target) || s.loss.why.ID != "" {
 		return false
 	}
@@ -182,7 +183,7 @@ func (s *serviceRun) resolveReturnedTask(slot *rollout.Slot, target *manifest.Se
 	live := liveTasks(slot.Tasks)
 	slices.SortFunc(live, func(a, b rollout.Task) int { return cmp.Compare(a.Gen, b.Gen) })
 	if len(live) < 2 || live[0].Done.IsZero() ||
-		!slices.ContainsFunc(live[1:], func(t rollout.Task) bool { return t.Why.ID == plan.ReasonNodeGone }) {
+		!slices.ContainsFunc(live[1:], func(t rollout.Task) bool { return t.Why.ID == catalog.TaskNodeGone }) {
 		return
 	}
 	original, replacement := live[0], live[len(live)-1]
@@ -240,7 +241,7 @@ func (s *serviceRun) checkDataNode(slot int, here bool, target *manifest.Service
 		return state.Reason{}
 	}
 	if vol == nil {
-		return s.hostUser(target).ExplainPin(rollout.ReasonAway, nodes.DescribeAbsent(s.v, node)+". It resumes when the node returns").
+		return s.hostUser(target).ExplainPin(catalog.TaskNodeAwaited, nodes.DescribeAbsent(s.v, node)+". It resumes when the node returns").
 			Advise("To run it elsewhere, give it a constraint for another node, or run `gitopsctl node rm %s`", s.v.NodeName(node))
 	}
 	if vol.Kind == volumes.WrittenKind {
@@ -284,7 +285,7 @@ func (s *serviceRun) checkDataNode(slot int, here bool, target *manifest.Service
 }
 
 func awaitNodeReason(format string, args ...any) state.Reason {
-	return plan.Reasonf(rollout.ReasonAway, format, args...)
+	return plan.Reasonf(catalog.TaskNodeAwaited, format, args...)
 }
 
 // replacementBlocker returns why a slot's lost tasks must not be replaced yet, or the zero Reason.
@@ -305,7 +306,7 @@ func (s *stackRun) replacementBlocker(gone []rollout.Task, target *manifest.Serv
 		}
 		if end := lease.Expiry(s.v, t.Task, s.now); !end.IsZero() {
 			s.plan.WakeAt(s.name, end)
-			return plan.OfTask(t.ID, plan.Reasonf(rollout.ReasonLease,
+			return plan.OfTask(t.ID, plan.Reasonf(catalog.TaskLeaseAwaited,
 				"exclusive task %s may still run on %s. It is replaced when its lease expires",
 				t.ID, nodes.DescribeAbsent(s.v, t.Node)))
 		}
@@ -326,7 +327,7 @@ func (s *serviceRun) cleanUpLostTasks() state.Item {
 func (s *serviceRun) abandonTasks(tasks []rollout.Task) (item state.Item) {
 	for _, t := range tasks {
 		if !s.loss.kept[t.ID] {
-			why := plan.Reasonf(plan.ReasonNodeGone, "replaced because it is on %s", nodes.DescribeAbsent(s.v, t.Node))
+			why := plan.Reasonf(catalog.TaskNodeGone, "replaced because it is on %s", nodes.DescribeAbsent(s.v, t.Node))
 			item = append(item, s.stopTask(t.Task, t.Version, plan.CauseHeal, why))
 		}
 	}
@@ -341,14 +342,14 @@ func (s *serviceRun) replacementReason(slot int, why state.Reason) state.Reason 
 		return why
 	}
 	last := slices.MaxFunc(lost, func(a, b rollout.Task) int { return cmp.Compare(a.Gen, b.Gen) })
-	return plan.Reasonf(plan.ReasonNodeGone, "replaces %s on %s", last.ID, nodes.DescribeAbsent(s.v, last.Node))
+	return plan.Reasonf(catalog.TaskNodeGone, "replaces %s on %s", last.ID, nodes.DescribeAbsent(s.v, last.Node))
 }
 
 // reportAwaitedNodes sets the service's reason to the nodes it waits for. Rollout and placement
 // failures take precedence.
 func (s *serviceRun) reportAwaitedNodes(svc *state.Service) {
 	was := svc.Reason
-	pausedOtherwise := svc.Step == state.StepPaused && was.ID != rollout.ReasonAway
+	pausedOtherwise := svc.Step == state.StepPaused && was.ID != catalog.TaskNodeAwaited
 	switch {
 	case svc.Bad != "" || len(s.unplacedSlots) > 0 || pausedOtherwise:
 	case s.loss.why.ID != "":

@@ -5,11 +5,10 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/images"
-	"github.com/gitopsd/gitopsd/reconcile/machine"
 	"github.com/gitopsd/gitopsd/reconcile/operate"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
@@ -96,7 +95,7 @@ func BeginOneOffAt(v *state.View, stack, service, request string, version OneOff
 	t := state.Task{
 		ID: OneOffID(stack, request), Stack: stack, Service: service, Spec: manifest.Hash(spec),
 		Revision: version.Revision, Release: version.Release, Desired: state.DesiredRun, Made: now.Log,
-		Why: plan.Reasonf(converge.ReasonOneOff, "runs a command for %s", key),
+		Why: plan.Reasonf(catalog.TaskOneOff, "runs a command for %s", key),
 		// As the newest task, whose spec shares data, it never delays a task of the service. No revision supersedes a
 		// task that is done.
 		Gen: oneOffGen, Done: now.Log,
@@ -105,7 +104,7 @@ func BeginOneOffAt(v *state.View, stack, service, request string, version OneOff
 		t.Images = map[string]string{service: digest}
 	}
 	why := s.placeOneOff(&t, target, spec, s.ix.platforms(version.Spec))
-	if why.ID == machine.ReasonLooking {
+	if why.ID == catalog.PlacementLooking {
 		return nil, &LookError{Look: s.hostLooker().Needed()}
 	}
 	if why.ID == "" {
@@ -145,15 +144,15 @@ func (s *serviceRun) placeOneOff(t *state.Task, target, spec *manifest.Service, 
 	t.Node = cmp.Or(ask.Home, t.Node)
 	switch hasData := len(data.Mounts(s.declarations, spec, nil)) > 0; {
 	case t.Node != "" && s.isNodeAbsent(t.Node):
-		return plan.Reasonf(plan.ReasonNoPlace, "its data is on %s, which is unreachable", s.v.NodeName(t.Node))
+		return plan.Reasonf(catalog.TaskUnplaced, "its data is on %s, which is unreachable", s.v.NodeName(t.Node))
 	case t.Node != "":
 		return state.Reason{}
 	case target.IsGlobal() && hasData && s.v.Nodes.Len() > 1:
-		return plan.Reasonf(plan.ReasonNoPlace, "each node has its own data, and no task shows which to use")
+		return plan.Reasonf(catalog.TaskUnplaced, "each node has its own data, and no task shows which to use")
 	}
 	place := s.board().Place(ask)
 	if t.Node = place.Node; t.Node == "" {
-		return state.Reason{ID: plan.ReasonNoPlace, Message: place.Refusal}
+		return state.Reason{ID: catalog.TaskUnplaced, Message: place.Refusal}
 	}
 	return state.Reason{}
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/images"
@@ -101,7 +102,7 @@ func (s *stackRun) awaitedRun(spec *manifest.Service) state.Reason {
 	if !isRunning || job.Step == state.StepPaused || deployment.ChangeOf(s.v.ServiceSpec(job.Target), spec) != deployment.NewDigests {
 		return state.Reason{}
 	}
-	return plan.Reasonf(plan.ReasonWaiting, "%s gets its new image once its current run has ended", spec.Name)
+	return plan.Reasonf(catalog.StackWaiting, "%s gets its new image once its current run has ended", spec.Name)
 }
 
 // awaitedUpdate returns why a service waits for another one, or the zero reason.
@@ -110,7 +111,7 @@ func (s *stackRun) awaitedUpdate(spec *manifest.Service) state.Reason {
 	e := s.v.Services.Ref(state.ServiceKey(s.name, spec.Name))
 	if why.ID == "" && e != nil && !ties.RunsOnce(spec) && s.now.Log.Before(until) {
 		if newcomer := s.ties.AwaitedNewcomer(&s.next, spec, s.now.Log); newcomer != "" && s.isUpdate(&e.Value, spec) {
-			why = plan.Reasonf(plan.ReasonWaiting, "%s waits until %s is deployed", spec.Name, newcomer)
+			why = plan.Reasonf(catalog.StackWaiting, "%s waits until %s is deployed", spec.Name, newcomer)
 		}
 	}
 	if why.ID != "" {
@@ -129,7 +130,7 @@ func (s *serviceRun) holdRerun(svc *state.Service, target *manifest.Service) sta
 	why := s.awaitedUpdate(target)
 	if why.ID != "" {
 		s.next.Delay = why
-		why.ID = rollout.ReasonDependency
+		why.ID = catalog.ReasonDependsOn
 	}
 	return why
 }

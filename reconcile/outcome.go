@@ -7,7 +7,6 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/answers"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
-	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/images"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
@@ -64,7 +63,7 @@ func (r *serviceResults) add(p serviceProgress) {
 	case p.isReturning():
 		r.pending = true
 	case p.isPaused():
-		if r.stalled == nil || r.stalled.Reason.ID == converge.ReasonDependedOn { // prefer the root cause
+		if r.stalled == nil || r.stalled.Reason.ID == catalog.DependsOnFailed { // prefer the root cause
 			r.stalled = p.explainPause()
 		}
 	case p.lacksNode():
@@ -117,8 +116,8 @@ func (s *stackRun) failedReload(service string) state.Reason {
 	for id, e := range s.v.TasksOf(state.ServiceKey(s.name, service)) {
 		r := s.v.Reports.Ref(id)
 		isOfCurrentFiles := r != nil && cmp.Or(r.Value.Spec, e.Value.Spec) == e.Value.Spec
-		if isOfCurrentFiles && r.Value.Reason.ID == converge.ReasonReload && e.Value.Desired == state.DesiredRun {
-			return plan.OfService(service, plan.OfTask(id, plan.PassOn(converge.ReasonReload, id+": ", r.Value.Reason)))
+		if isOfCurrentFiles && r.Value.Reason.ID == catalog.TaskReload && e.Value.Desired == state.DesiredRun {
+			return plan.OfService(service, plan.OfTask(id, plan.PassOn(catalog.TaskReload, id+": ", r.Value.Reason)))
 		}
 	}
 	return state.Reason{}
@@ -185,10 +184,10 @@ func (s *stackRun) hasResumed() bool {
 		return !s.stillAwaitsData()
 	case isRetriedByNode(why):
 		return !s.hasPausedService()
-	case why.ID == plan.ReasonTied:
+	case why.ID == catalog.StackTied:
 		return s.tie.Culprit == ""
 	default:
-		return why.ID == rollout.ReasonPolicy || why.ID == rollout.ReasonAway
+		return why.ID == catalog.PolicyDenied || why.ID == catalog.TaskNodeAwaited
 	}
 }
 
@@ -199,10 +198,10 @@ func isRetriedByNode(why state.Reason) bool {
 // isReasonOutdated reports whether an outcome that keeps its kind should get the current reason.
 func isReasonOutdated(stored, current state.Reason, services serviceResults) bool {
 	hasRollbackFailed := services.stalled != nil && services.stalled.Bad != ""
-	mayEndByItself := isRetriedByNode(stored) || stored.ID == rollout.ReasonMigrating
+	mayEndByItself := isRetriedByNode(stored) || stored.ID == catalog.RolloutMigrating
 	hasNewCause := mayEndByItself && current.ID != stored.ID ||
-		stored.ID == plan.ReasonTied || current.ID == plan.ReasonTied
-	return hasRollbackFailed || hasNewCause || stored.ID == rollout.ReasonAway || plan.AwaitsData(current)
+		stored.ID == catalog.StackTied || current.ID == catalog.StackTied
+	return hasRollbackFailed || hasNewCause || stored.ID == catalog.TaskNodeAwaited || plan.AwaitsData(current)
 }
 
 // resultOf returns the state of a deployment whose rollouts have ended. It is zero if the outcome stays as it is.
@@ -217,7 +216,7 @@ func (s *stackRun) resultOf(r serviceResults, routes *answers.Result) deployment
 		return deployment.Result{}
 	case r.stalled != nil:
 		why := r.stalled.Reason
-		why.ID = cmp.Or(why.ID, rollout.ReasonPaused)
+		why.ID = cmp.Or(why.ID, catalog.RolloutPaused)
 		why.Message = cmp.Or(why.Message, "a rollout is paused and has not recovered")
 		if isOutage := r.stalled.Step == state.StepDone || rollout.Awaits(why); isOutage && !isOpen {
 			return deployment.Result{}
@@ -270,20 +269,20 @@ func (s *stackRun) finish(r deployment.Result) {
 	}
 	why := ended.Reason
 	if ended.Kind == state.Deployed {
-		why = state.Reason{ID: plan.ReasonDone, Message: "every service is healthy"}
+		why = state.Reason{ID: catalog.RolloutDone, Message: "every service is healthy"}
 	}
 	s.addStep(plan.Step{
 		Action:   plan.ActFinish,
 		Cause:    plan.CauseRevision,
 		Revision: ended.Revision,
-		Reason:   plan.PassOn(cmp.Or(why.ID, plan.ReasonRolledBack), string(ended.Kind)+": ", why),
+		Reason:   plan.PassOn(cmp.Or(why.ID, catalog.RolloutRolledback), string(ended.Kind)+": ", why),
 	})
 }
 
 // explainUnanswered adds the next step to the reason of a revision that stalls because clients get no answers.
 func (s *stackRun) explainUnanswered(routes *answers.Result, rolledBack *state.Service) state.Reason {
 	why := routes.Failure
-	if why.ID != plan.ReasonRouteErrors {
+	if why.ID != catalog.RouteErrors {
 		return why
 	}
 	kept := deployment.StillNew(s.v, &s.next)

@@ -3,12 +3,12 @@ package reconcile
 import (
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/transition"
 	"github.com/gitopsd/gitopsd/reconcile/migration"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
-	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -62,7 +62,7 @@ func (s *stackRun) isUnstarted(name string) bool {
 func (s *stackRun) awaitsHeldDependency(name string, svc *state.Service) bool {
 	isHeld := func(other string) bool { return s.isUnstarted(other) && s.turnOf(other) == turnNever }
 	return svc.Step == state.StepUpdating && slices.ContainsFunc(lookup.WithDependencies(s.v, &s.release, name), isHeld) &&
-		s.holdReason(svc, s.v.ServiceSpec(svc.Target)).ID == rollout.ReasonDependency
+		s.holdReason(svc, s.v.ServiceSpec(svc.Target)).ID == catalog.ReasonDependsOn
 }
 
 func (p *serviceProgress) key() string { return state.ServiceKey(p.stack.name, p.name) }
@@ -85,7 +85,7 @@ func (p *serviceProgress) isPaused() bool { return p.turn == turnNow && p.svc.St
 
 func (p *serviceProgress) lacksNode() bool {
 	isStillUnschedulable := p.stack.next.Outcome.Kind == state.Stalled && plan.IsUnschedulable(p.svc.Reason)
-	return p.hasSucceeded && (p.svc.Reason.ID == rollout.ReasonAway || isStillUnschedulable)
+	return p.hasSucceeded && (p.svc.Reason.ID == catalog.TaskNodeAwaited || isStillUnschedulable)
 }
 
 func (p *serviceProgress) hasFailedReload() bool {

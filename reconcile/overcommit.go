@@ -1,6 +1,7 @@
 package reconcile
 
 import (
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -18,7 +19,7 @@ func Overcommitted(v *state.View) map[string]state.Reason {
 		if earlier, ok := reasons[name]; ok {
 			text = earlier.Message + "; they also reserve "
 		}
-		reasons[name] = plan.Reasonf(nodes.ReasonOvercommitted, "%s%s", text, excess.Amounts)
+		reasons[name] = plan.Reasonf(catalog.NodeOvercommitted, "%s%s", text, excess.Amounts)
 	}
 	return reasons
 }

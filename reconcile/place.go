@@ -5,12 +5,12 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/transition"
 	"github.com/gitopsd/gitopsd/reconcile/machine"
 	"github.com/gitopsd/gitopsd/reconcile/migration"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
-	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/volumes"
@@ -94,7 +94,7 @@ func isPausedForPlacement(svc *state.Service) bool {
 
 // refusalReason explains a placement that has found no node.
 func (d *decision) refusalReason(place schedule.Placement) state.Reason {
-	why := state.Reason{ID: plan.ReasonNoPlace, Message: place.Refusal}
+	why := state.Reason{ID: catalog.TaskUnplaced, Message: place.Refusal}
 	if place.OverQuota && d.v.Format >= state.CausesFormat {
 		why.Cause.Code = state.CauseQuota
 	}
@@ -113,7 +113,7 @@ func (s *serviceRun) recordUnplaced(svc *state.Service, slot int, why state.Reas
 	lost := len(s.loss.lost[slot]) > 0
 	s.loss.unplaced = s.loss.unplaced || lost
 	repeated := svc.Reason.SameAs(why) && s.dry == nil
-	awaitsNode := lost && svc.Step == state.StepPaused && svc.Reason.ID == rollout.ReasonAway
+	awaitsNode := lost && svc.Step == state.StepPaused && svc.Reason.ID == catalog.TaskNodeAwaited
 	if told || repeated || awaitsNode {
 		return
 	}
@@ -156,7 +156,7 @@ func (s *serviceRun) checkPlacementDeadline(svc *state.Service, target *manifest
 	}
 	transition.PauseForPlacement(svc)
 	if s.loss.unplaced {
-		svc.Reason.ID = rollout.ReasonAway // resumes when there is room or the node returns
+		svc.Reason.ID = catalog.TaskNodeAwaited // resumes when there is room or the node returns
 	}
 	return true
 }
@@ -213,15 +213,15 @@ func (s *serviceRun) inactiveHome(ask schedule.Ask, slot int) state.Reason {
 		return state.Reason{}
 	}
 	if home := s.homeVolume(ask.Spec, slot); home != nil && home.Kind == volumes.WrittenKind {
-		return plan.PassOn(plan.ReasonNoPlace, state.SlotKey(s.key, slot)+" cannot run: ",
+		return plan.PassOn(catalog.TaskUnplaced, state.SlotKey(s.key, slot)+" cannot run: ",
 			explainWrittenHome(home, s.v.NodeName(ask.Home)+", which is "+status))
 	}
 	if user := s.hostUser(ask.Spec); s.homeVolume(ask.Spec, slot) == nil && user.IsAny() {
-		return plan.PassOn(plan.ReasonNoPlace, state.SlotKey(s.key, slot)+" cannot run: ",
-			user.ExplainPin(plan.ReasonNoPlace, s.v.NodeName(ask.Home)+", which is "+status).
+		return plan.PassOn(catalog.TaskUnplaced, state.SlotKey(s.key, slot)+" cannot run: ",
+			user.ExplainPin(catalog.TaskUnplaced, s.v.NodeName(ask.Home)+", which is "+status).
 				Advise("run `gitopsctl node resume %s`", s.v.NodeName(ask.Home)))
 	}
-	why := plan.Reasonf(plan.ReasonNoPlace, "%s cannot run: its volume is on %s, which is %s",
+	why := plan.Reasonf(catalog.TaskUnplaced, "%s cannot run: its volume is on %s, which is %s",
 		state.SlotKey(s.key, slot), s.v.NodeName(ask.Home), status).
 		Advise("run `gitopsctl node resume %s`", s.v.NodeName(ask.Home))
 	if hint := volumes.RelocationHint(s.v, s.name, ask.Spec, ask.Home, slot); hint != "" {

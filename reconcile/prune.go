@@ -3,6 +3,7 @@ package reconcile
 import (
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/address"
@@ -42,7 +43,7 @@ func (s *stackRun) prune() (hasBegun bool) {
 			continue
 		}
 		hasBegun = hasBegun || !e.Value.Removing || s.hasRunningTask(key)
-		s.removeService(name, plan.Reasonf(plan.ReasonPruned, "removed from Git in %s", s.next.Applied.Revision))
+		s.removeService(name, plan.Reasonf(catalog.ReasonPrune, "removed from Git in %s", s.next.Applied.Revision))
 	}
 	return hasBegun
 }
@@ -151,7 +152,7 @@ func (s *stackRun) hasRunningTask(key string) bool {
 
 // removeStack removes a stack's services, then its networks and secrets, and releases its volumes.
 func (s *stackRun) removeStack() {
-	why := state.Reason{ID: plan.ReasonPruned, Message: "no longer in its source"}
+	why := state.Reason{ID: catalog.ReasonPrune, Message: "no longer in its source"}
 	left := false
 	hadServices := false
 	needed := s.dependenciesInUse()

@@ -198,7 +198,7 @@ func (w *world) apply(c state.Command) {
 func (w *world) propose(p plan.Plan) {
 	for _, s := range p.Steps {
 		isDelay := slices.Contains([]plan.Action{plan.ActWait, plan.ActBlock, plan.ActFail}, s.Action)
-		isFailure := s.Action == plan.ActFinish && s.Service == "" && s.Reason.ID != plan.ReasonDone
+		isFailure := s.Action == plan.ActFinish && s.Service == "" && s.Reason.ID != catalog.RolloutDone
 		if (isDelay || isFailure) && catalog.Lookup(s.Reason.ID).EndedBy == "" {
 			w.t.Errorf("reason %q delays or fails a deployment; give its row in reconcile/catalog a Fault and an EndedBy", s.Reason.ID)
 		}
@@ -306,18 +306,18 @@ func (w *world) run(t *testing.T, d *datadriven.TestData) string {
 	case "suspend", "resume", "pin":
 		e, _ := w.view().Stacks.Get(arg(0))
 		e.Value.Suspended = nil
-		why := &state.Reason{ID: plan.ReasonSuspended, Message: "suspended: by alice"}
+		why := &state.Reason{ID: catalog.StackSuspended, Message: "suspended: by alice"}
 		if d.Cmd == "suspend" {
 			e.Value.Suspended = why
 		} else if d.Cmd == "pin" { // to the last one, or to that of a commit
 			o := e.Value.History[max(0, slices.IndexFunc(e.Value.History, func(o state.Outcome) bool { return arg(1) != "" && strings.HasPrefix(o.Revision.Commit, arg(1)) }))]
 			deployment.Follow(&e.Value, state.Applied{Revision: o.Revision, Release: o.Release}, w.now)
-			e.Value.Pinned = &state.Reason{ID: plan.ReasonPinned, Message: fmt.Sprintf("rolled back to %s: by alice", o.Revision)}
+			e.Value.Pinned = &state.Reason{ID: catalog.StackPinned, Message: fmt.Sprintf("rolled back to %s: by alice", o.Revision)}
 		}
 		w.put(state.Put(arg(0), e.Version, e.Value))
 	case "ban":
 		e, _ := w.view().Stacks.Get(arg(0))
-		e.Value.Banned = &state.Reason{ID: rollout.ReasonPolicy, Message: "policy denies it today"}
+		e.Value.Banned = &state.Reason{ID: catalog.PolicyDenied, Message: "policy denies it today"}
 		w.put(state.Put(arg(0), e.Version, e.Value))
 	case "back":
 		e, _ := w.view().Stacks.Get(arg(0))
@@ -344,13 +344,13 @@ func (w *world) run(t *testing.T, d *datadriven.TestData) string {
 	case "pause":
 		e, _ := w.view().Services.Get(arg(0))
 		next := e.Value
-		if !rollout.Pause(&next, state.Reason{ID: rollout.ReasonHalted, Message: "paused: by ann"}) {
+		if !rollout.Pause(&next, state.Reason{ID: catalog.RolloutHalted, Message: "paused: by ann"}) {
 			return "there is nothing to pause\n"
 		}
 		w.put(state.Put(arg(0), e.Version, next))
 	case "abort":
 		stack, service, _ := strings.Cut(arg(0), "/")
-		item := operate.Abort(w.view(), stack, service, state.Reason{ID: rollout.ReasonAborted, Message: "aborted: by ann"}, w.now)
+		item := operate.Abort(w.view(), stack, service, state.Reason{ID: catalog.RolloutAborted, Message: "aborted: by ann"}, w.now)
 		if len(item) == 0 {
 			return "there is nothing to abort\n"
 		}
@@ -645,7 +645,7 @@ func (w *world) intake(d *datadriven.TestData) accept.Intake {
 		d.ScanArgs(w.t, "format", &in.Format)
 	}
 	if d.HasArg("unsigned") {
-		in.Unsigned = &state.Reason{ID: accept.ReasonUnsigned, Message: "the commit has no signature of an allowed signer"}
+		in.Unsigned = &state.Reason{ID: catalog.SourceUnsigned, Message: "the commit has no signature of an allowed signer"}
 	}
 	if d.HasArg("unreadable") {
 		in.Bundle.Problems = []manifest.Problem{{Severity: manifest.Error, Rule: "settings-key", File: "gitops.yaml", Line: 3, Message: "stakcs is not a key here"}}

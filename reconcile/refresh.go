@@ -3,6 +3,7 @@ package reconcile
 import (
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/images"
 	"github.com/gitopsd/gitopsd/reconcile/internal/transition"
@@ -94,7 +95,7 @@ func (s *serviceRun) holdForPulledImages(
 		case isUnresolved:
 			m.Ready = true
 			m.Why = plan.Reasonf(images.ReasonResolving, "resolves the image before any task starts with it")
-		case awaitsJobs && m.Why.ID == rollout.ReasonMissing && s.mayRunStable(svc, target, m.Slot):
+		case awaitsJobs && m.Why.ID == catalog.TaskMissing && s.mayRunStable(svc, target, m.Slot):
 			m.Held = &state.Kept{Spec: svc.Stable, Revision: svc.StableRevision}
 		case awaitsJobs:
 			continue

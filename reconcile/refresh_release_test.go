@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/images"
 	"github.com/gitopsd/gitopsd/reconcile/operate"
@@ -234,7 +235,7 @@ func TestReturnToATagNamesItsEarlierDigest(t *testing.T) {
 			r.do("tag ends:main v3", "")
 			r.expectText(r.deploy(stack, ""), "returns to the earlier ends:main@sha256:")
 			r.expectDigests("web", earlier)
-			if note := r.stack().Outcome.Reason; note.ID != images.ReasonEarlierDigest {
+			if note := r.stack().Outcome.Reason; note.ID != catalog.ImageEarlierDigest {
 				t.Errorf("the outcome has the note %v", note)
 			}
 			r.readGitAgain()

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/operate"
-	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -25,7 +25,7 @@ func TestRetryLeavesOutACompanionThatAUserPinned(t *testing.T) {
 		t.Fatal("shop is no companion")
 	}
 	shop, _ := w.view().Stacks.Get("shop")
-	shop.Value.Pinned = &state.Reason{ID: plan.ReasonPinned}
+	shop.Value.Pinned = &state.Reason{ID: catalog.StackPinned}
 	w.put(state.Put("shop", shop.Version, shop.Value))
 	if retriesShop() {
 		t.Error("the retry would unpin shop")

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/migration"
@@ -74,7 +74,7 @@ func (s *serviceRun) prepareJointRollback(svc *state.Service) bool {
 		if migration.MustNotDowngrade(s.v, s.key, svc, s.ix.spec(svc.Target)) {
 			return false
 		}
-		svc.Reason = plan.Reasonf(converge.ReasonDependedOn, "dependency %s was rolled back", other)
+		svc.Reason = plan.Reasonf(catalog.DependsOnFailed, "dependency %s was rolled back", other)
 		return true
 	}
 	back := s.entry.Value.Back

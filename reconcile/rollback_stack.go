@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/answers"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
@@ -270,7 +271,7 @@ func (s *stackRun) returnTo(stable *state.Release, why state.Reason) {
 	if mayRunHook && s.rolloutResult(hooks.OnFailure) == turnWaits { // the failed release's hook runs first
 		return
 	}
-	pinned := deployment.DescribeRollback(plan.ReasonRolledBack, s.name, *o)
+	pinned := deployment.DescribeRollback(catalog.RolloutRolledback, s.name, *o)
 	s.relocations = restarts
 	if s.next.Stable == nil {
 		s.relocations = append(s.relocations, state.Set(to.Release, *stable))

@@ -5,7 +5,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/images"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
@@ -127,7 +127,7 @@ func (s *serviceRun) freeSlots(svc *state.Service, isChanged map[int]bool) (move
 	if !isSuperseded || !isRotating(svc) || svc.Step != state.StepUpdating {
 		return nil
 	}
-	why := plan.Reasonf(rollout.ReasonSuperseded, "there is a newer value of a secret")
+	why := plan.Reasonf(catalog.TaskSuperseded, "there is a newer value of a secret")
 	for _, t := range s.tasksWithFailingTrial(svc) {
 		if !isChanged[t.Slot] {
 			moves = append(moves, rollout.Move{Verb: rollout.Stop, Slot: t.Slot, Task: t.ID, Why: why})
@@ -168,7 +168,7 @@ func (s *serviceDraft) isValueOnTrial() bool {
 	if hasOtherChange(s.svc.Stable, s.want) {
 		return false
 	}
-	waitsForOthers := s.svc.Target != s.want || rollout.Waits(s.svc) || s.svc.Reason.ID == converge.ReasonDependedOn
+	waitsForOthers := s.svc.Target != s.want || rollout.Waits(s.svc) || s.svc.Reason.ID == catalog.DependsOnFailed
 	if hasFailedItself := s.svc.Bad == s.want && !s.svc.Along; hasFailedItself || !waitsForOthers {
 		return true
 	}
@@ -208,8 +208,8 @@ func (s *serviceRun) hasOldValues(t *rollout.Task, svc *state.Service, target *m
 		return false
 	}
 	spec := s.v.ServiceSpec(t.Spec)
-	hasNeverServed := t.Done.IsZero() && t.Why.ID != rollout.ReasonRotated
-	belongsToRollout := hasNeverServed && (t.Spec == svc.FailedStable || t.Gate.ID == converge.ReasonSuperseded)
+	hasNeverServed := t.Done.IsZero() && t.Why.ID != catalog.TaskCredentials
+	belongsToRollout := hasNeverServed && (t.Spec == svc.FailedStable || t.Gate.ID == catalog.TaskSuperseded)
 	isUpdated := deployment.ChangeOf(spec, target) == 0
 	return !belongsToRollout && !isUpdated && deployment.ChangeOf(spec, s.v.ServiceSpec(svc.Stable)) == deployment.NewValues
 }
@@ -239,7 +239,7 @@ func (s *serviceRun) mayGetValues(svc *state.Service, target *manifest.Service, 
 		return false
 	}
 	if svc.FailedStable == "" && !s.mayRunStable(svc, target, slot) {
-		svc.Unrotated = plan.Reasonf(rollout.ReasonUnrotated, "its old version is not started with the new secret, "+
+		svc.Unrotated = plan.Reasonf(catalog.TaskCredentialsHeld, "its old version is not started with the new secret, "+
 			"because the update may have changed its data").Advise("finish the update")
 		return false
 	}
@@ -276,7 +276,7 @@ func (s *serviceRun) endRotation(svc *state.Service, out *rollout.RotationOutput
 		names = append(names, value.Names...)
 	}
 	prefix := "the old version failed with a new value of " + state.ListSome(names) + ", and keeps the former one: "
-	svc.Unrotated = plan.PassOn(rollout.ReasonUnrotated, prefix, out.Failure).Advise("set another value, or finish the update")
+	svc.Unrotated = plan.PassOn(catalog.TaskCredentialsHeld, prefix, out.Failure).Advise("set another value, or finish the update")
 	svc.FailedStable = svc.Stable
 	svc.FormerStable = svc.Stable
 	isWanted := svc.Target == s.release.Services[s.service]
@@ -302,7 +302,7 @@ func (s *stackRun) withRotations(r serviceResults) serviceResults {
 		case svc.FormerStable == "" && svc.FailedStable == "", deployment.IsStopped(s.v, s.name, name):
 		case isRotating(svc):
 			return serviceResults{pending: true}
-		case deployment.IsOpen(&s.next) || s.next.Outcome.Reason.ID == rollout.ReasonUnrotated:
+		case deployment.IsOpen(&s.next) || s.next.Outcome.Reason.ID == catalog.TaskCredentialsHeld:
 			if r.stalled == nil && r.rolledBack == nil {
 				r.stalled = transition.Paused(plan.OfService(name, svc.Unrotated))
 			}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/accept"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/operate"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
@@ -47,17 +48,17 @@ func (w *world) deployRouted(source string, stacks []manifest.Stack) {
 
 func TestRouteClaims(t *testing.T) {
 	for _, c := range []struct{ deployed, source, next, blocked string }{
-		{"old=a.test", "fleet", "new=a.test old=a.test", routes.ReasonConflict},
-		{"old", "fleet", "first=a.test new=a.test old", routes.ReasonConflict},
+		{"old=a.test", "fleet", "new=a.test old=a.test", catalog.RouteConflict},
+		{"old", "fleet", "first=a.test new=a.test old", catalog.RouteConflict},
 		{"old=a.test", "fleet", "new=a.test/api old=a.test", ""},
 		{"old=a.test", "fleet", "new=a.test old", ""},
-		{"old=a.test", "other", "new=a.test/api", routes.ReasonConflict},
-		{"old=*.a.test", "other", "new=x.a.test", routes.ReasonConflict},
-		{"old=*.a.test/api", "other", "new=x.a.test", routes.ReasonConflict},
+		{"old=a.test", "other", "new=a.test/api", catalog.RouteConflict},
+		{"old=*.a.test", "other", "new=x.a.test", catalog.RouteConflict},
+		{"old=*.a.test/api", "other", "new=x.a.test", catalog.RouteConflict},
 		{"old=*.a.test/api", "other", "new=x.a.test/app", ""},
 		{"old=a.test/api", "other", "new=a.test/apis", ""},
-		{"old=443", "other", "new=a.test", routes.ReasonPort},
-		{"old=a.test", "other", "new=443", routes.ReasonPort},
+		{"old=443", "other", "new=a.test", catalog.RoutePort},
+		{"old=a.test", "other", "new=443", catalog.RoutePort},
 		{"old=443", "fleet", "new=a.test old", ""},
 	} {
 		w := vipWorld(t, state.Format)
@@ -78,8 +79,8 @@ func TestRouteToTheIngressPortIsBlocked(t *testing.T) {
 	stack := &routedStacks("shop=a.test")[0]
 	stack.Services[0].NetworkMode = "host"
 	why := routes.NewClaims(state.New().View(), nil).Check("fleet", stack)
-	if why == nil || why.ID != routes.ReasonPort {
-		t.Errorf("got %v, want %s", why, routes.ReasonPort)
+	if why == nil || why.ID != catalog.RoutePort {
+		t.Errorf("got %v, want %s", why, catalog.RoutePort)
 	}
 }
 

@@ -13,7 +13,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/accept"
-	"github.com/gitopsd/gitopsd/reconcile/plan"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -114,7 +114,7 @@ func (w *world) rounds(rt *rapid.T, n int, decided *uint64, wakes map[string]tim
 		full.Items = slices.DeleteFunc(full.Items, func(it state.Item) bool { // it may wait for another reason when what is due got a place, and is due then
 			var svc state.Service
 			stack, _, _ := strings.Cut(it[0].Key, "/")
-			return len(it) == 1 && it[0].Table == "services" && !slices.Contains(names, stack) && json.Unmarshal(it[0].Object, &svc) == nil && svc.Reason.ID == plan.ReasonNoPlace
+			return len(it) == 1 && it[0].Table == "services" && !slices.Contains(names, stack) && json.Unmarshal(it[0].Object, &svc) == nil && svc.Reason.ID == catalog.TaskUnplaced
 		})
 		if manifest.Hash(p.Items) != manifest.Hash(full.Items) {
 			rt.Fatalf("deciding %v gives\n%+v\ndeciding all gives\n%+v", names, p.Steps, full.Steps)

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/answers"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/images"
 	"github.com/gitopsd/gitopsd/reconcile/internal/address"
@@ -13,7 +14,6 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/probation"
 	"github.com/gitopsd/gitopsd/reconcile/internal/transition"
 	"github.com/gitopsd/gitopsd/reconcile/jobs"
-	"github.com/gitopsd/gitopsd/reconcile/machine"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
@@ -255,7 +255,7 @@ func (s *serviceRun) blockUpdate(why state.Reason) {
 	if s.dataBlockers == nil {
 		s.dataBlockers = map[string]state.Reason{}
 	}
-	s.awaitsLook = s.awaitsLook || why.ID == machine.ReasonLooking
+	s.awaitsLook = s.awaitsLook || why.ID == catalog.PlacementLooking
 	s.dataBlockers[s.service] = plan.Reasonf(why.ID, "the update waits: ").Quote(why)
 	if s.dry != nil {
 		s.addStep(plan.Step{Action: plan.ActRefuse, Service: s.service, Revision: s.next.Applied.Revision, Reason: why})
@@ -270,7 +270,7 @@ func (s *serviceRun) beginUpdate(svc *state.Service, want string) {
 		svc.Scale = deployment.InitialScale(*svc, old, next)
 	}
 	// An unfinished rollout shows nothing about what should work, and neither does an outage.
-	if svc.Step == state.StepDone && (svc.Down.ID != answers.ReasonPortClosed || svc.Baseline == nil) {
+	if svc.Step == state.StepDone && (svc.Down.ID != catalog.PortClosed || svc.Baseline == nil) {
 		svc.Baseline = answers.Baseline(s.v, s.key)
 	}
 	last, alreadyRan := cmp.Or(svc.Instead, svc.Target), s.completedBefore(*svc, want)

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/answers"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/images"
@@ -153,7 +154,7 @@ func (s *serviceDraft) replaceAllAtOnce(in *rollout.Input) {
 // addWaits adds what the rollout waits for, and which slots keep the stable spec meanwhile.
 func (s *serviceDraft) addWaits(in *rollout.Input) {
 	in.Hold = cmp.Or(s.holdReason(s.svc, s.target), s.holdRerun(s.svc, s.target))
-	if in.Hold.ID == rollout.ReasonHalted && s.hasCanaryWithOldValues() { // the step still stays
+	if in.Hold.ID == catalog.RolloutHalted && s.hasCanaryWithOldValues() { // the step still stays
 		in.Hold = state.Reason{}
 	}
 	in.Unplaced = isPausedForPlacement(s.svc)
@@ -249,7 +250,7 @@ func (s *serviceDraft) reportRolloutEnd() {
 		Cause:    plan.CauseRevision,
 		Service:  s.service,
 		Revision: svc.Revision,
-		Reason:   state.Reason{ID: plan.ReasonDone, Message: "all tasks are healthy"},
+		Reason:   state.Reason{ID: catalog.RolloutDone, Message: "all tasks are healthy"},
 	}
 	if spec, ok := s.spec(svc.Target); ok && spec.Job() {
 		st.Reason.Message = "all tasks completed"
@@ -260,12 +261,12 @@ func (s *serviceDraft) reportRolloutEnd() {
 	switch {
 	case svc.Step == state.StepPaused:
 		st.Reason = state.Reason{
-			ID:      cmp.Or(svc.Reason.ID, rollout.ReasonPaused),
+			ID:      cmp.Or(svc.Reason.ID, catalog.RolloutPaused),
 			Message: "rollout paused: " + migration.ExplainPause(s.v, s.key, svc).Message,
 		}
 	case svc.Bad != "":
 		st.Reason = state.Reason{
-			ID:      cmp.Or(svc.Reason.ID, plan.ReasonRolledBack),
+			ID:      cmp.Or(svc.Reason.ID, catalog.RolloutRolledback),
 			Message: fmt.Sprintf("rolled back to %s: %s", svc.Revision, svc.Reason.Message),
 		}
 	}

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/gitopsd/gitopsd/reconcile"
-	"github.com/gitopsd/gitopsd/reconcile/accept"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -54,7 +54,7 @@ func pruneOutcomeOf(t *testing.T, first, next string) (out pruneOutcome) {
 	}
 	out.isPlanned = slices.ContainsFunc(steps.Steps, func(s plan.Step) bool { return s.Volume == "main_data" })
 	out.isCounted = slices.ContainsFunc(steps.Steps, func(s plan.Step) bool {
-		return s.Reason.ID == accept.ReasonBudget && strings.Contains(s.Reason.Message, "main_data")
+		return s.Reason.ID == catalog.PruneBudget && strings.Contains(s.Reason.Message, "main_data")
 	})
 	source := w.view().Sources.Ref("apps").Value
 	source.Approved = in.Bundle.Revision.Commit

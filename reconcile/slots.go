@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/answers"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/images"
@@ -138,7 +139,7 @@ func (s *serviceRun) markDisplaced(t *rollout.Task, svc *state.Service, target *
 		// An active or waiting rollout replaces the task. Otherwise evacuate does.
 		servesUntilSwitch := isBlueGreenActive(*svc, target) && (t.Spec == svc.Stable || t.Spec == svc.FormerStable)
 		replacesWhilePaused := svc.Step == state.StepPaused &&
-			(svc.Reason.ID == rollout.ReasonLeaving || servesUntilSwitch)
+			(svc.Reason.ID == catalog.TaskLeavingAwaited || servesUntilSwitch)
 		t.Displaced = deployment.IsRollingOut(svc.Step) || replacesWhilePaused
 		t.Current = t.Current && !t.Displaced
 	}

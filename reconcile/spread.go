@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
@@ -143,7 +144,7 @@ func CrowdedServices(v *state.View, stack string) (notes []state.Reason) {
 			}
 			checked[from] = true
 			if to := service.emptierNode(spec, run.ix.platforms(e.Value.Target), &t.Value); to != "" {
-				why := plan.Reasonf(plan.ReasonCrowded, "%s has %d replicas on %s and %d on %s until its next update",
+				why := plan.Reasonf(catalog.PlacementCrowded, "%s has %d replicas on %s and %d on %s until its next update",
 					key, replicas[from], v.NodeName(from), replicas[to], v.NodeName(to)).
 					Advise("set `x-gitops: {rebalance: true}` to spread them sooner")
 				notes = append(notes, plan.OfService(spec.Name, why))

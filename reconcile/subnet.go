@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/internal/address"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/subnets"
@@ -20,9 +21,6 @@ import (
 // A network gets a subnet on a node when its first task is placed there: the one from ipam, or
 // else the first free part of the block that fits its services. The subnet cannot change while a
 // task uses it. An unused one is released by Collect, or replaced when a larger one is needed.
-
-// ReasonNoAddress is given when a task can get no address on one of its networks.
-const ReasonNoAddress = "network.full"
 
 // maxReleased bounds the addresses of replaced tasks that a network remembers.
 const maxReleased = 16
@@ -109,7 +107,7 @@ func (s *stackRun) allocateAddress(
 		} else if n.Subnet != "" {
 			fix = "set a larger subnet under ipam.config"
 		}
-		return "", plan.Reasonf(ReasonNoAddress, "network %s (%s) has no free address left on %s",
+		return "", plan.Reasonf(catalog.NetworkFull, "network %s (%s) has no free address left on %s",
 			where.network, prefix, s.v.NodeName(where.node)).Advise("%s", fix)
 	}
 	if s.v.Format < state.BalancingFormat {
@@ -132,15 +130,15 @@ func (s *stackRun) checkFixedAddress(where place, n state.Network, prefix netip.
 	holder := s.ix.addresses().holders[scope(where.node, where.network, n)][addr].Other(service)
 	switch {
 	case holder != "" && !s.goes(holder):
-		return plan.Reasonf(ReasonNoAddress, "fixed address %s on network %s is in use by %s",
+		return plan.Reasonf(catalog.NetworkFull, "fixed address %s on network %s is in use by %s",
 			addr, where.network, holder).
 			Advise("restart that service or choose another address")
 	case !address.Contains(prefix, addr) && lacksOwner(s.v, where.network, s.release.Stack.Machine()):
-		return plan.Reasonf(ReasonNoAddress, "fixed address %s needs a subnet, and no stack declares one for network %s",
+		return plan.Reasonf(catalog.NetworkFull, "fixed address %s needs a subnet, and no stack declares one for network %s",
 			addr, where.network).
 			Advise("%s", manifest.SubnetAdvice(s.name, where.network, addr))
 	case !address.Contains(prefix, addr):
-		return plan.Reasonf(ReasonNoAddress, "fixed address %s is outside subnet %s of network %s on %s",
+		return plan.Reasonf(catalog.NetworkFull, "fixed address %s is outside subnet %s of network %s on %s",
 			addr, prefix, where.network, s.v.NodeName(where.node)).
 			Advise("see `gitopsctl diff %s` for a subnet that is not applied, or correct the address", s.name)
 	}
@@ -241,10 +239,10 @@ func (d *decision) subnet(where place, n *state.Network, chosen []address.Subnet
 	slices.SortFunc(others, address.ByAddress)
 	if n.Subnet != "" {
 		if p, err = netip.ParsePrefix(n.Subnet); err != nil {
-			return p, plan.Reasonf(ReasonNoAddress, "network %s: invalid subnet: %v", where.network, err)
+			return p, plan.Reasonf(catalog.NetworkFull, "network %s: invalid subnet: %v", where.network, err)
 		}
 		if at := slices.IndexFunc(others, func(o address.Subnet) bool { return o.Overlaps(p) }); at >= 0 {
-			return p, plan.Reasonf(ReasonNoAddress, "subnet %s of network %s overlaps %s of network %s on %s",
+			return p, plan.Reasonf(catalog.NetworkFull, "subnet %s of network %s overlaps %s of network %s on %s",
 				p, where.network, others[at].Prefix, others[at].Network, d.v.NodeName(where.node)).
 				Advise("change it under ipam.config")
 		}
@@ -258,7 +256,7 @@ func (d *decision) subnet(where place, n *state.Network, chosen []address.Subnet
 		case err == nil && (!p.IsValid() || p.Bits() >= have.Bits()):
 			return have, state.Reason{}
 		case !p.IsValid():
-			return p, plan.Reasonf(ReasonNoAddress, "network %s has no subnet on %s: the node's block %s is used up by %s",
+			return p, plan.Reasonf(catalog.NetworkFull, "network %s has no subnet on %s: the node's block %s is used up by %s",
 				where.network, d.v.NodeName(where.node), block, state.Count(len(others), "network")).
 				Advise("remove unused networks, or add a node with a larger block (--block-bits)")
 		}

@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/internal/address"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
@@ -24,7 +25,7 @@ func (s *stackRun) networkFor(where place, target *manifest.Service, fixed strin
 	n = s.withoutUnusedParts(where, n)
 	separateNode := s.findSeparatePart(where.network, n)
 	if target.Machine() == "" && separateNode != "" {
-		return n, plan.Reasonf(ReasonNoAddress, "network %s cannot span nodes: on %s it has its own settings, or repeats "+
+		return n, plan.Reasonf(catalog.NetworkFull, "network %s cannot span nodes: on %s it has its own settings, or repeats "+
 			"addresses of another node", where.network, s.v.NodeName(separateNode)).
 			Advise("list stack %s under `nodes` in gitops.yaml, or use another network", s.name)
 	}
@@ -165,7 +166,7 @@ func (s *stackRun) checkRoutesStayReachable(where place, n state.Network, target
 		return address.IsRepeated(all, name, next[name], node)
 	}
 	refuse := func(routed string) state.Reason {
-		return plan.Reasonf(ReasonNoAddress, "network %s on %s would repeat the addresses or the name of another node's "+
+		return plan.Reasonf(catalog.NetworkFull, "network %s on %s would repeat the addresses or the name of another node's "+
 			"network, which the route of %s cannot cross", where.network, s.v.NodeName(where.node), routed).
 			Advise("give the networks different names and subnets, or publish a port instead of the route")
 	}

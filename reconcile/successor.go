@@ -3,6 +3,7 @@ package reconcile
 import (
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/images"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
@@ -88,7 +89,7 @@ func (s *serviceRun) successorAfterBackup(svc *state.Service, old *state.Task, h
 	of.Revision = old.Revision
 	s.declarations = s.stackOf(s.service, old.Spec)
 	s.run.Backup = holds[0].Backup
-	why := plan.Reasonf(rollout.ReasonMissing, "follows %s after the backup", old.ID)
+	why := plan.Reasonf(catalog.TaskMissing, "follows %s after the backup", old.ID)
 	item, _ := s.assignTask(&of, spec, rollout.Move{Slot: old.Slot, Ready: true, Why: why}, old.Node) // or else after the hold
 	if of.Gen > svc.Gen && !slices.Contains(svc.Withheld, old.Gen) {
 		s.unchangedGens = append(s.unchangedGens, of.Gen)

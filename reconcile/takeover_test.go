@@ -7,11 +7,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gitopsd/gitopsd/reconcile/answers"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/forecast"
-	"github.com/gitopsd/gitopsd/reconcile/jobs"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
 )
@@ -161,7 +160,7 @@ func TestSwapToAClosedPortStalls(t *testing.T) {
 	w := newPlanWorld(t)
 	w.deployRevision("apps", "shop\n web on-80:1 port=8080:80\n api on-90:1 port=8081:90")
 	w.deployRevision("apps", "shop\n web on-80:1 port=8081:81\n api on-90:1 port=8080:90")
-	if o := w.outcomeOf("shop"); o.Kind != state.Stalled || o.Reason.ID != answers.ReasonPortClosed {
+	if o := w.outcomeOf("shop"); o.Kind != state.Stalled || o.Reason.ID != catalog.PortClosed {
 		t.Errorf("the outcome is %+v", o)
 	}
 }
@@ -259,7 +258,7 @@ func TestHungRunDegradesItsSchedule(t *testing.T) {
 			t.Helper()
 			w.settleFor(after, false)
 			st, _ := status.OfStack(w.view(), "shop")
-			if svc := st.Services[0]; (svc.Reason.ID == jobs.ReasonMissed && st.Health == status.Degraded) != isMissed {
+			if svc := st.Services[0]; (svc.Reason.ID == catalog.JobMissed && st.Health == status.Degraded) != isMissed {
 				t.Errorf("%s: it is %s: %v", cron, st.Health, svc.Reason)
 			}
 		}

@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/images"
 	"github.com/gitopsd/gitopsd/reconcile/internal/transition"
-	"github.com/gitopsd/gitopsd/reconcile/machine"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
@@ -151,14 +151,14 @@ func (s *serviceRun) createTask(svc *state.Service, target *manifest.Service, m 
 		Claimed:   s.claimedNodes(target),
 		Donors:    s.portDonors(target),
 	}
-	if why := s.restrictToData(&ask, m.Slot); why.ID == machine.ReasonLooking || s.followsMovedData(target, why) {
+	if why := s.restrictToData(&ask, m.Slot); why.ID == catalog.PlacementLooking || s.followsMovedData(target, why) {
 		return nil
 	} else if why.ID != "" {
 		s.recordUnplaced(svc, m.Slot, why)
 		return nil
 	}
 	if why := s.colocate(&ask); why != "" {
-		s.recordUnplaced(svc, m.Slot, state.Reason{ID: plan.ReasonNoPlace, Message: why})
+		s.recordUnplaced(svc, m.Slot, state.Reason{ID: catalog.TaskUnplaced, Message: why})
 		return nil
 	}
 	urgent := m.Ready && ask.Home == "" && s.isScaledBackUp(target, m.Slot)
@@ -254,7 +254,7 @@ func (s *serviceRun) assignTask(
 	id := state.TaskID(s.name, s.service, m.Slot, svc.Gen+1)
 	ports, ok := s.allocateTaskPorts(id, node, target)
 	if !ok {
-		return nil, plan.Reasonf(plan.ReasonNoPlace, "%s has no free dynamic port", s.v.NodeName(node))
+		return nil, plan.Reasonf(catalog.TaskUnplaced, "%s has no free dynamic port", s.v.NodeName(node))
 	}
 	addrs, why := s.addresses(node, target, m)
 	if why.ID != "" {
@@ -269,7 +269,7 @@ func (s *serviceRun) assignTask(
 	if isPausedForPlacement(svc) { // there is room again
 		transition.Resume(svc, svc.Reason, s.now.Log)
 	}
-	if svc.Step == state.StepDone && svc.Reason.ID == rollout.ReasonAway { // the slot no longer waits for its node
+	if svc.Step == state.StepDone && svc.Reason.ID == catalog.TaskNodeAwaited { // the slot no longer waits for its node
 		transition.Begin(svc, s.now.Log)
 	}
 	if plan.IsUnschedulable(svc.Reason) && svc.Bad == "" { // a rolled-back service keeps the cause

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/retry"
@@ -28,7 +29,7 @@ func (s *stackRun) retryUndone() bool {
 		return false
 	}
 	s.relocations = retry.Begin(s.v, &s.next)
-	why := plan.Reasonf(plan.ReasonRevision, "retrying the rolled-back change of %s", state.ListSome(due))
+	why := plan.Reasonf(catalog.ReasonRevision, "retrying the rolled-back change of %s", state.ListSome(due))
 	s.addStep(plan.Step{Action: plan.ActAccept, Cause: plan.CauseRevision, Revision: s.next.Applied.Revision, Reason: why})
 	return true
 }

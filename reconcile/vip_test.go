@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/accept"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/operate"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
@@ -94,7 +95,7 @@ func TestDeployedServicesWaitForTheOperator(t *testing.T) {
 	if w.shopVIP("old") != "" || w.shopVIP("new") == "" {
 		t.Errorf("after the upgrade: old has %q, new has %q", w.shopVIP("old"), w.shopVIP("new"))
 	}
-	if len(notices) != 1 || notices[0].Reason.ID != status.ReasonBalancingDisabled {
+	if len(notices) != 1 || notices[0].Reason.ID != catalog.NetworkVIPDisabled {
 		t.Errorf("notices: %v", notices)
 	}
 	for _, bad := range []operate.Balancing{

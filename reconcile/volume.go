@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -135,7 +136,7 @@ func (s *stackRun) pendingVolumeRemoval(target *manifest.Service, slot int) stat
 		}
 		isOfSlot := vol.Kind != manifest.MountAnonymous || vol.Slot == slot || data.Borrows(target, vol)
 		if isOfSlot && data.UsesCopy(s.v, s.name, target, vol) {
-			return plan.Reasonf(plan.ReasonNoPlace, "volume %s on %s is being deleted, and the task starts afterwards", vol.Name, vol.Node).
+			return plan.Reasonf(catalog.TaskUnplaced, "volume %s on %s is being deleted, and the task starts afterwards", vol.Name, vol.Node).
 				Advise("run `gitopsctl volume forget %s` to stop waiting", manifest.ShellWord(vol.Name))
 		}
 	}

@@ -5,8 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/gitopsd/gitopsd/reconcile/accept"
-	"github.com/gitopsd/gitopsd/reconcile/migration"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/operate"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/volumes"
@@ -116,7 +115,7 @@ func TestAReadOnlyMountWhoseFilesLeftGitWaits(t *testing.T) {
 			w.deployRouted("fleet", stacks)
 		}
 		waiting := w.awaitedApprovals()
-		if got := len(waiting) > 0 && waiting[0].ID == accept.ReasonSourceMissing; got != waits {
+		if got := len(waiting) > 0 && waiting[0].ID == catalog.DataSourceMissing; got != waits {
 			t.Errorf("%s: the source waits for %v", after, waiting)
 		}
 	}
@@ -133,7 +132,7 @@ func TestAnImageWithoutTheOldVolumeWaits(t *testing.T) {
 		run("settle", "")
 		stack := w.view().Stacks.Ref("shop").Value
 		old, _ := w.view().Tasks.Get("shop/db.1.1")
-		if stack.Outcome.Reason.ID != migration.ReasonImageMovedData || old.Value.Desired != state.DesiredRun {
+		if stack.Outcome.Reason.ID != catalog.DataImageMoved || old.Value.Desired != state.DesiredRun {
 			t.Fatalf("the update does not wait:\n%s", run("status", ""))
 		}
 		if wayOut == "approve" {
@@ -156,7 +155,7 @@ func TestAWaitForDataStallsTheStackWhateverItsDependentsAreCalled(t *testing.T) 
 		run("commit c2", "shop\n  db db:18 check\n  "+dependent+" web:2 after=db:healthy")
 		run("settle for=30s", "")
 		stack := w.view().Stacks.Ref("shop").Value
-		if stack.Outcome.Kind != state.Stalled || stack.Outcome.Reason.ID != migration.ReasonImageMovedData {
+		if stack.Outcome.Kind != state.Stalled || stack.Outcome.Reason.ID != catalog.DataImageMoved {
 			t.Fatalf("the stack has not stalled:\n%s", run("status", ""))
 		}
 		w.put(operate.ApproveImageData(w.view(), &stack)...)

@@ -19,8 +19,8 @@ import (
 	"go.uber.org/goleak"
 	"pgregory.net/rapid"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
-	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -89,7 +89,7 @@ func TestErrorsKeepTheirKind(t *testing.T) {
 	f := newFake()
 	f.shop(t)
 	c := serve(t, f)
-	for _, want := range []*Error{Deniedf(rollout.ReasonPolicy, "no"), Conflictf("moved"), NoQuorumf("alone"), Invalidf("odd")} {
+	for _, want := range []*Error{Deniedf(catalog.PolicyDenied, "no"), Conflictf("moved"), NoQuorumf("alone"), Invalidf("odd")} {
 		f.operate = func(Operation) (Result, error) { return Result{}, want }
 		_, err := c.Operate(t.Context(), Operation{Kind: OpSuspend, ID: "1", Stack: "shop"})
 		var got *Error

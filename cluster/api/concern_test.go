@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/compat/sentence"
-	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -163,7 +163,7 @@ func TestCausesFoldOnlyWhatFollows(t *testing.T) {
 			Name: name, Desired: 1, Health: status.Degraded, Reason: why, Tasks: []status.TaskStatus{task},
 		}
 	}
-	exited, onLostNode := state.Reason{ID: "task.exited"}, state.Reason{ID: plan.ReasonNodeGone}
+	exited, onLostNode := state.Reason{ID: "task.exited"}, state.Reason{ID: catalog.TaskNodeGone}
 	awaits := func(code state.CauseCode, task string) state.Reason {
 		return state.Reason{ID: "depends_on.failed", Cause: state.Cause{Code: code, Task: task}}
 	}

@@ -9,7 +9,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/status/verdict"
 	"github.com/gitopsd/gitopsd/reconcile"
-	"github.com/gitopsd/gitopsd/reconcile/plan"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
 )
@@ -77,7 +77,7 @@ func clusterConditions(v *state.View, backend Backend, q quorum, c Caller) []sta
 		}
 		conditions = slices.Compact(conditions)
 	}
-	evicted := slices.ContainsFunc(conditions, func(r state.Reason) bool { return r.ID == state.ReasonEvicted })
+	evicted := slices.ContainsFunc(conditions, func(r state.Reason) bool { return r.ID == catalog.NodeEvicted })
 	if q.lost && !evicted {
 		conditions = slices.Insert(conditions, 0, q.condition(c))
 	}
@@ -89,7 +89,7 @@ func clusterConditions(v *state.View, backend Backend, q quorum, c Caller) []sta
 func missingIn(stack status.StackStatus) []string {
 	var missing []string
 	for _, svc := range stack.Services {
-		if svc.Health == status.Missing && svc.Reason.ID != plan.ReasonPruned && !stack.Removing {
+		if svc.Health == status.Missing && svc.Reason.ID != catalog.ReasonPrune && !stack.Removing {
 			missing = append(missing, state.ServiceKey(stack.Name, svc.Name))
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -28,7 +29,7 @@ func TestOutagesAreInStatusAndMetrics(t *testing.T) {
 		}, "alpha cannot reach beta", `gitopsd_overlay_unreachable_peers{id="n1",node="alpha"} 1`},
 		{"removed node", func(r *replica) {
 			r.isolated.Store(true)
-			r.conditions = []state.Reason{{ID: state.ReasonEvicted, Message: "beta was removed"}}
+			r.conditions = []state.Reason{{ID: catalog.NodeEvicted, Message: "beta was removed"}}
 		}, "beta was removed", `gitopsd_cluster_condition{reason="node.evicted"} 1`},
 	} {
 		t.Run(c.name, func(t *testing.T) {

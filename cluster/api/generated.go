@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -26,7 +27,7 @@ var (
 )
 
 // ReasonGeneratedExpiry is the reason of the concern about a generated certificate near its end.
-const ReasonGeneratedExpiry = "generated.certificate-expiring"
+const ReasonGeneratedExpiry = catalog.GeneratedCertificateExpiring
 
 // The states of a [GeneratedValue].
 const (

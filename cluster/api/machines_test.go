@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
@@ -14,7 +15,7 @@ import (
 func waitingStack(name, node string) status.StackStatus {
 	return status.StackStatus{
 		Name: name, Node: node, AbsentNode: node, Sync: status.OutOfSync, Health: status.Missing,
-		Reasons: []state.Reason{{ID: state.ReasonNodeAbsent, Message: "waits for node " + node}},
+		Reasons: []state.Reason{{ID: catalog.StackNodeAbsent, Message: "waits for node " + node}},
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
 )
@@ -132,7 +133,7 @@ func (m *metrics) collectConcerns(concerns []Concern, v *state.View, gauge func(
 	counts := map[[5]string]int{}
 	for _, c := range concerns {
 		// A node without a leader must not keep alerts firing that the rest of the cluster has resolved.
-		isFirstHand := c.Reason == ReasonNoLeader || c.Reason == state.ReasonEvicted || c.Kind == ConcernNode && c.Node == self
+		isFirstHand := c.Reason == ReasonNoLeader || c.Reason == catalog.NodeEvicted || c.Kind == ConcernNode && c.Node == self
 		if !c.Inherited && (isFirstHand || !isStale) {
 			counts[[5]string{string(c.Kind), c.Subject, c.Stack, c.Reason, string(c.Severity)}]++
 		}

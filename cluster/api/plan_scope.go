@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/gitopsd/gitopsd/reconcile/accept"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -28,7 +28,7 @@ func finish(c Caller, p Preview) Preview {
 func (c Caller) visiblePreview(p Preview) Preview {
 	isOwner := c.ownsSource(p.Source)
 	isHiddenStep := func(st plan.Step) bool {
-		isAboutSource := st.Stack == "" || st.Reason.ID == accept.ReasonOwned
+		isAboutSource := st.Stack == "" || st.Reason.ID == catalog.StackOwned
 		return !c.sees(st.Stack) && (!isOwner || !isAboutSource)
 	}
 	// A problem of the whole revision has no stack and blocks all of them, so every caller sees it.

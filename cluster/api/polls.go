@@ -4,6 +4,8 @@ import (
 	"maps"
 	"slices"
 	"time"
+
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 )
 
 // RelayedWebhook is the reason of an [OpSync] with which a node passes a webhook to the leader. It only triggers a poll.
@@ -14,7 +16,7 @@ const RelayedWebhook = "relayed webhook"
 const RetriedSync = "retried by the caller"
 
 // ReasonSourceUnreachable is the reason of such a sync's error, if a Git server that has worked does not answer.
-const ReasonSourceUnreachable = "source.fetch"
+const ReasonSourceUnreachable = catalog.SourceFetch
 
 // ListPolls returns the time of each source's next poll, by its name.
 var ListPolls = newEndpoint[struct{}, map[string]time.Time]("GET /v1/polls", RoleViewer, stackScope,

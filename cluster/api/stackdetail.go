@@ -7,6 +7,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/status/verdict"
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/forecast"
 	"github.com/gitopsd/gitopsd/reconcile/operate"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
@@ -17,7 +18,7 @@ import (
 )
 
 // ReasonCanary is given during a canary or blue-green step that needs no operator.
-const ReasonCanary = rollout.ReasonCanary
+const ReasonCanary = catalog.RolloutCanary
 
 // Routes that describe one stack, or preview an operation.
 var (

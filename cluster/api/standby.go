@@ -3,6 +3,7 @@ package api
 import (
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -24,7 +25,7 @@ var (
 )
 
 // ReasonFailingOver is given for a service that is stopped for a failover or a switchover.
-const ReasonFailingOver = "standby.failing-over"
+const ReasonFailingOver = catalog.StandbyFailingOver
 
 // StandbyRef selects a standby.
 type StandbyRef struct {

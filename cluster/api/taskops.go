@@ -7,12 +7,12 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/internal/clip"
-	"github.com/gitopsd/gitopsd/cluster/status/verdict"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // ReasonStopped is given for a service that [Stop] keeps from running.
-const ReasonStopped = verdict.ReasonStopped
+const ReasonStopped = catalog.ServiceStopped
 
 var (
 	// Stop keeps Operation.Stack, or only its Service, stopped. With Force, the stack need not exist yet.

@@ -2,6 +2,7 @@ package api
 
 import (
 	"github.com/gitopsd/gitopsd/cluster/status/verdict"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -57,15 +58,15 @@ const (
 
 // Reasons of concerns. `gitopsctl explain` describes each.
 const (
-	ReasonNoLeader      = verdict.ReasonNoLeader
-	ReasonStackMissing  = verdict.ReasonStackMissing
-	ReasonNodeStuck     = verdict.ReasonNodeStuck
-	ReasonDiskFull      = verdict.ReasonDiskFull
-	ReasonNodeNotJoined = verdict.ReasonNodeNotJoined
-	ReasonSiteUnproven  = verdict.ReasonSiteUnproven
+	ReasonNoLeader      = catalog.ClusterNoLeader
+	ReasonStackMissing  = catalog.StackMissing
+	ReasonNodeStuck     = catalog.NodeStuck
+	ReasonDiskFull      = catalog.NodeDiskFull
+	ReasonNodeNotJoined = catalog.NodeNotJoined
+	ReasonSiteUnproven  = catalog.SiteUnproven
 	// ReasonRoutePending either disappears or turns into a problem, so `sync --wait` waits for it.
-	ReasonRoutePending  = verdict.ReasonRoutePending
-	ReasonRestoreFailed = "volume.restore-failed"
+	ReasonRoutePending  = catalog.RoutePending
+	ReasonRestoreFailed = catalog.VolumeRestoreFailed
 	// RuleUnused is the notice of files that no stack uses.
 	RuleUnused = "layout-skipped"
 	// RuleVariableUnset is the problem of a variable without a value.

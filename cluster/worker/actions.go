@@ -9,6 +9,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/network/reach"
 	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -149,7 +150,7 @@ func (w *Worker) recordResult(a converge.Action, spec *manifest.Service, m *task
 	t.Count++
 	t.At = time.Now()
 	m.Trouble = &t
-	awaitsData := t.Reason.ID == taskrun.ReasonDataMissing || t.Reason.ID == taskrun.ReasonVolume && !t.Fault
+	awaitsData := t.Reason.ID == catalog.VolumeDataMissing || t.Reason.ID == catalog.VolumeMissing && !t.Fault
 	if awaitsData && t.Count > maxDataBackoff {
 		t.Count = maxDataBackoff
 		return

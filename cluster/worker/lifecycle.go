@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -26,7 +27,7 @@ func (w *Worker) maintain(
 	}
 	for i := range assigned {
 		a, m := &assigned[i], w.memoryOf(assigned[i].ID)
-		isRetry := m.Trouble != nil && m.Trouble.Reason.ID == taskrun.ReasonReload && time.Since(m.Trouble.At) > maintainRetry
+		isRetry := m.Trouble != nil && m.Trouble.Reason.ID == catalog.TaskReload && time.Since(m.Trouble.At) > maintainRetry
 		version := a.Task.Spec
 		if instances := w.instancesFor(view, a); instances != nil {
 			version += manifest.Hash(instances)
@@ -57,7 +58,7 @@ func (w *Worker) maintain(
 // reportFailedReloads adds to the reports of running tasks that their files are out of date.
 func (w *Worker) reportFailedReloads() {
 	for id, m := range w.memory {
-		if m.Trouble == nil || m.Trouble.Reason.ID != taskrun.ReasonReload {
+		if m.Trouble == nil || m.Trouble.Reason.ID != catalog.TaskReload {
 			continue
 		}
 		if report, ok := w.lastReports[id]; ok && report.Reason.ID == "" {

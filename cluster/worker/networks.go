@@ -12,6 +12,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/cluster/network"
 	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -189,7 +190,7 @@ func (w *Worker) checkLinks(ctx context.Context, view *state.View) {
 		if problem != "" && err == nil {
 			w.pendingEvents = append(w.pendingEvents, state.Event{
 				Kind: converge.EventHeal, Stack: a.Stack, Service: a.Service, Task: a.ID, Revision: a.Revision,
-				Reason: state.Reason{ID: converge.ReasonDriftMissing, Message: "corrected: " + problem},
+				Reason: state.Reason{ID: catalog.DriftMissing, Message: "corrected: " + problem},
 			})
 		}
 	}

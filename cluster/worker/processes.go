@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/runtime"
-	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -80,7 +79,7 @@ func (w *Worker) processLimitWarnings(now time.Time) map[string]state.Reason {
 	for _, c := range w.containers {
 		if c.Phase == converge.Running && now.Sub(w.refusedForks[c.ID].last) < forkMemory {
 			message := "container " + c.Name + " has reached its limit of processes and threads"
-			warnings[c.Task] = state.Reason{ID: taskrun.ReasonProcessLimit, Message: message}.
+			warnings[c.Task] = state.Reason{ID: catalog.TaskProcessLimit, Message: message}.
 				Advise("set `init: true` to reap zombies, or raise `pids_limit`")
 		}
 	}

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/runtime"
-	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 )
 
@@ -16,7 +16,7 @@ func TestProcessLimitIsReportedWhileForksFail(t *testing.T) {
 		containers:     []converge.Container{{ID: "old", Task: "a", Phase: converge.Running}, {ID: "young", Task: "b", Phase: converge.Running}},
 	}
 	w.noteRefusedForks(map[string]int64{"young": 1}, now)
-	if got := w.processLimitWarnings(now); len(got) != 1 || got["b"].ID != taskrun.ReasonProcessLimit {
+	if got := w.processLimitWarnings(now); len(got) != 1 || got["b"].ID != catalog.TaskProcessLimit {
 		t.Errorf("for a container that has just started: %+v", got)
 	}
 	for _, step := range []struct {
@@ -32,7 +32,7 @@ func TestProcessLimitIsReportedWhileForksFail(t *testing.T) {
 	} {
 		now = now.Add(step.after)
 		w.noteRefusedForks(map[string]int64{"old": step.count}, now)
-		if got := w.processLimitWarnings(now)["a"]; (got.ID == taskrun.ReasonProcessLimit) != step.isReported {
+		if got := w.processLimitWarnings(now)["a"]; (got.ID == catalog.TaskProcessLimit) != step.isReported {
 			t.Errorf("%+v: got %+v", step, got)
 		}
 	}

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/runtime"
-	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -37,7 +37,7 @@ func (p *preparation) reason(now time.Time) state.Reason {
 	if !now.Before(p.updateAt) {
 		p.shown, p.updateAt = p.progress.Reason(), now.Add(progressInterval)
 		received := p.progress.Received()
-		if p.cause.ID == taskrun.ReasonRegistry && p.received > 0 && received > p.received { // the registry is back
+		if p.cause.ID == catalog.ImageRegistry && p.received > 0 && received > p.received { // the registry is back
 			p.cause = state.Reason{}
 		}
 		p.received = received

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/runtime"
-	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -26,8 +26,8 @@ func (stalledRegistry) Ensure(ctx context.Context, _, _, _ string) (runtime.Imag
 func TestStalledPullIsReportedAndCanceled(t *testing.T) {
 	const progress = "pulling image web:1: 1.0 of 4.0 MiB"
 	for cause, want := range map[state.Reason]state.Reason{
-		{}: {ID: taskrun.ReasonPulling, Message: progress},
-		{ID: taskrun.ReasonRegistry, Message: "timeout"}: {ID: taskrun.ReasonRegistry, Message: "timeout; now " + progress},
+		{}: {ID: catalog.ImagePulling, Message: progress},
+		{ID: catalog.ImageRegistry, Message: "timeout"}: {ID: catalog.ImageRegistry, Message: "timeout; now " + progress},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			w := New(Config{Log: &oneLog{state: state.New()}, Images: stalledRegistry{}})

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/gitopsd/gitopsd/cluster/network/reach"
-	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -30,7 +30,7 @@ func (w *Worker) reportUnpublished(problems map[string]string, assigned []conver
 		}
 		report.Unpublished = state.Reason{}
 		if problem := problems[a.Key()]; problem != "" && report.Running() {
-			report.Unpublished = state.Reason{ID: taskrun.ReasonPortTaken, Message: problem}
+			report.Unpublished = state.Reason{ID: catalog.PortTaken, Message: problem}
 		}
 		w.lastReports[a.ID] = report
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/cluster/runtime/console"
 	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -170,7 +171,7 @@ func (w *Worker) reportCommand(ctx context.Context, c *console.Console, message 
 	}
 	event := state.Event{
 		Kind: eventCommand, Stack: path.Dir(c.Task), Service: c.Service, Task: c.Task,
-		Reason: state.Reason{ID: converge.ReasonOneOff, Message: message}.Advise("see `gitopsctl logs %s`", c.ID),
+		Reason: state.Reason{ID: catalog.TaskOneOff, Message: message}.Advise("see `gitopsctl logs %s`", c.ID),
 	}
 	w.post(ctx, func() { w.pendingEvents = append(w.pendingEvents, event) })
 }

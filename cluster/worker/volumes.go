@@ -11,6 +11,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/disk/volume"
 	"github.com/gitopsd/gitopsd/cluster/disk/volumeid"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/volumes"
 )
@@ -22,7 +23,6 @@ import (
 const (
 	ReasonVolumeRemoved = "volume.removed"
 	ReasonVolumeKept    = "volume.kept"
-	ReasonVolumeStuck   = "volume.stuck"
 )
 
 // volumeRetry is the delay before a failed removal is retried.
@@ -137,7 +137,7 @@ func (w *Worker) removeVolume(ctx context.Context, key string, e state.Entry[sta
 	}
 	if err != nil {
 		why := state.Reason{
-			ID:      ReasonVolumeStuck,
+			ID:      catalog.VolumeStuck,
 			Message: fmt.Sprintf("volume %s could not be removed (will retry): %v", vol.Name, err),
 		}
 		if vol.Stuck == nil || *vol.Stuck != why {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/disk/volume"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -110,7 +111,7 @@ func TestTheLogIsToldOfARemoval(t *testing.T) {
 		w.volumes.seenIndex = 0
 	}
 	e, _ := log.View().Volumes.Get(key)
-	if len(log.events) != 2 || e.Value.Stuck == nil || e.Value.Stuck.ID != ReasonVolumeStuck {
+	if len(log.events) != 2 || e.Value.Stuck == nil || e.Value.Stuck.ID != catalog.VolumeStuck {
 		t.Errorf("told: %+v, record %+v", log.events, e.Value)
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -195,7 +196,7 @@ func taskTable(c *cli, services []status.ServiceStatus, all bool) *table {
 // phaseOf returns a task's phase, or what keeps it there.
 func phaseOf(r state.Report) cell {
 	switch {
-	case r.Reason.ID == state.ReasonImageMissing && !r.Running():
+	case r.Reason.ID == catalog.ImageMissing && !r.Running():
 		return cell{"image not found", bad}
 	case r.Phase == state.PhaseWaiting && r.Retry && r.Reason.ID != "" && r.Reason.ID == r.Ended.ID:
 		return cell{"restarting", bad}

@@ -9,9 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/reconcile/images"
-	"github.com/gitopsd/gitopsd/reconcile/migration"
-	"github.com/gitopsd/gitopsd/reconcile/plan"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -52,7 +50,7 @@ Exit codes: 0 success, 2 error.`,
 			if err != nil {
 				return err
 			}
-			if h.Pinned != nil && h.Pinned.ID != plan.ReasonRolledBack && (h.Held == nil || h.Held.Reason != *h.Pinned) && !c.structured() && c.output != "name" {
+			if h.Pinned != nil && h.Pinned.ID != catalog.RolloutRolledback && (h.Held == nil || h.Held.Reason != *h.Pinned) && !c.structured() && c.output != "name" {
 				fmt.Fprintf(c.out, "\nPinned: %s\n", reason(*h.Pinned))
 			}
 			if len(h.Outcomes) > 0 && failed(h.Outcomes[0]) && !c.structured() {
@@ -143,5 +141,5 @@ func describeTrigger(t state.Trigger) string {
 
 // isNote reports whether a reason only adds information to a Deployed outcome.
 func isNote(why state.Reason) bool {
-	return why.ID == migration.ReasonSkipped || why.ID == images.ReasonEarlierDigest
+	return why.ID == catalog.CheckpointSkipped || why.ID == catalog.ImageEarlierDigest
 }

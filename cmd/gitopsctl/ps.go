@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/reconcile/plan"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
 )
@@ -73,7 +73,7 @@ func addUnplaced(t *table, svc status.ServiceStatus) {
 			missing--
 		}
 	}
-	if svc.Reason.ID != plan.ReasonNoPlace || missing <= 0 {
+	if svc.Reason.ID != catalog.TaskUnplaced || missing <= 0 {
 		return
 	}
 	name := fmt.Sprintf("%s (%s)", state.ServiceKey(svc.Stack, svc.Name), plural(missing, "task"))

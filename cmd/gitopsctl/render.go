@@ -15,7 +15,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cmd/internal/downloads"
 	"github.com/gitopsd/gitopsd/cmd/internal/formats"
-	"github.com/gitopsd/gitopsd/reconcile/routes"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/sync/compose"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 	"github.com/gitopsd/gitopsd/sync/render"
@@ -136,7 +136,7 @@ func ingressPortWarnings(stacks []manifest.Stack) (out []manifest.Problem) {
 				pos := stacks[i].Origin(s.Name + ".ports")
 				if p.Proto() == "tcp" && (p.Published == 80 || p.Published == 443) {
 					out = append(out, manifest.Problem{
-						Severity: manifest.Warn, Rule: routes.ReasonPort, Stack: stacks[i].Name, File: pos.File, Line: pos.Line,
+						Severity: manifest.Warn, Rule: catalog.RoutePort, Stack: stacks[i].Name, File: pos.File, Line: pos.Line,
 						Message: fmt.Sprintf("%s publishes port %d, which routes need unless the ingress was moved; "+
 							"publish another, for a Kubernetes workload with ports under services: in gitops.yaml", s.Name, p.Published),
 					})

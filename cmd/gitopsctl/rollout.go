@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/reconcile/plan"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
 )
@@ -114,7 +114,7 @@ func (c *cli) rolloutStatus(ctx context.Context, stack, service string) error {
 // noteVerdict prints what the rollouts of a stack do not show, and returns the exit code for it. If a service is
 // named, the failures of others do not count. shown is the exit code of the rollouts.
 func (c *cli) noteVerdict(v api.Verdict, service string, shown int) int {
-	if v.Reason.ID == plan.ReasonPinned {
+	if v.Reason.ID == catalog.StackPinned {
 		c.note("%s is pinned: %s", v.Stack, reason(v.Reason))
 		return exitStuck
 	}
@@ -224,7 +224,7 @@ func rolloutRowOf(v api.Verdict, stack status.StackStatus, s status.ServiceStatu
 	switch {
 	case row.hasEnded:
 		row.code = endCode(end)
-	case s.Step == state.StepRollback || v.Reason.ID == plan.ReasonRollingBack:
+	case s.Step == state.StepRollback || v.Reason.ID == catalog.RolloutRollingBack:
 		row.state = "rolling back"
 	default:
 		row.state = cmp.Or(api.LabelOfStep(row.why), string(s.Step), string(state.StepMonitoring))

@@ -14,7 +14,6 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
-	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -419,7 +418,7 @@ func hasUnreadyTasks(p *api.Progress) bool {
 
 // codeOfEnds returns the highest exit code. A stack that has only followed another one's failure does not count.
 func codeOfEnds(ends []api.Progress, down map[string]api.Concern) (code int) {
-	isTied := func(p api.Progress) bool { return p.Reason.ID == plan.ReasonTied }
+	isTied := func(p api.Progress) bool { return p.Reason.ID == catalog.StackTied }
 	hasCulprit := slices.ContainsFunc(ends, func(p api.Progress) bool { return !isTied(p) && endCode(p.End) != exitOK })
 	for _, p := range ends {
 		if _, isDown := down[p.Stack]; isDown {
@@ -544,12 +543,12 @@ func progressOf(p api.Progress) string {
 	if p.End != "" {
 		return p.Describe()
 	}
-	if p.Reason.ID == plan.ReasonPruned {
+	if p.Reason.ID == catalog.ReasonPrune {
 		return fmt.Sprintf("removing, %s ready", plural(p.Ready, "task"))
 	}
 	far := fmt.Sprintf("%d of %d tasks updated, %d ready", p.Updated, p.Desired, p.Ready)
 	switch p.Reason.ID {
-	case "", plan.ReasonProgress, rollout.ReasonDependency: // that much is to be expected
+	case "", catalog.RolloutProgress, catalog.ReasonDependsOn: // that much is to be expected
 		if p.IsWatched {
 			return "the new version serves; watching it for failures"
 		}

@@ -97,9 +97,9 @@ func areFailuresStarting(st api.Status, stacks []string) bool {
 // obstacle.
 func isStartingAfterLoss(t status.TaskStatus) bool {
 	r := t.Report
-	wasLost := r.Reason.ID == state.ReasonLost || r.Ended.ID == state.ReasonLost
-	awaitsFirstProbe := r.Reason.ID == state.ReasonUnready && r.Health == state.HealthStarting
-	isWaiting := r.Reason.ID == state.ReasonOrder || r.Reason.Is(catalog.ClassWaiting) || awaitsFirstProbe
+	wasLost := r.Reason.ID == catalog.TaskLost || r.Ended.ID == catalog.TaskLost
+	awaitsFirstProbe := r.Reason.ID == catalog.TaskUnready && r.Health == state.HealthStarting
+	isWaiting := r.Reason.ID == catalog.TaskOrder || r.Reason.Is(catalog.ClassWaiting) || awaitsFirstProbe
 	hasObstacle := r.Reason.ID != "" && !isWaiting
 	return wasLost && !hasObstacle && !r.Ready() && t.Desired == state.DesiredRun
 }

@@ -9,7 +9,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cmd/internal/await"
-	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 )
 
 // The pause before another fetch doubles between these.
@@ -23,9 +23,9 @@ var errSourceTimeout = errors.New("timed out")
 // sourceWaits has the reasons for which a fetch is repeated, with the end of their sentence after a timeout.
 var sourceWaits = map[string]string{
 	api.ReasonSourceUnreachable: "while the Git server was unreachable",
-	state.ReasonCheckPending:    "before the checks had passed",
-	state.ReasonCheckUnknown:    "while the checks could not be read",
-	state.ReasonCheckMissing:    "before the checks had passed",
+	catalog.SourceCheckPending:  "before the checks had passed",
+	catalog.SourceCheckUnknown:  "while the checks could not be read",
+	catalog.SourceCheckMissing:  "before the checks had passed",
 }
 
 // fetchLead is how long a fetch may delay the next one.
@@ -76,7 +76,7 @@ func (c *cli) fetch(ctx context.Context, source, stack string, o syncOptions) (a
 		op.ID = api.NewRequestID()
 		res, err := c.daemon().Operate(ctx, op)
 		failure, ok := errors.AsType[*api.Error](err)
-		if ok && (failure.Reason == state.ReasonCheckFailed || failure.Reason == state.ReasonCheckSkipped) {
+		if ok && (failure.Reason == catalog.SourceCheckFailed || failure.Reason == catalog.SourceCheckSkipped) {
 			return res, exitCode{exitStuck, err}
 		}
 		if !ok || sourceWaits[failure.Reason] == "" {

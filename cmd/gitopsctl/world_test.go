@@ -17,9 +17,9 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/operate"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
-	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -159,7 +159,7 @@ func (w *world) line(word, rest string, into *[]state.Item) error {
 		kind, text, _ := strings.Cut(rest, " ")
 		switch kind {
 		case "denied":
-			w.refuse = api.Deniedf(rollout.ReasonPolicy, "%s", text)
+			w.refuse = api.Deniedf(catalog.PolicyDenied, "%s", text)
 		case "noquorum":
 			w.refuse = api.NoQuorumf("%s", text)
 		case "unknown":

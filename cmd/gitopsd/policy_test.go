@@ -27,7 +27,7 @@ import (
 	"github.com/gitopsd/gitopsd/fixtures/repo"
 	"github.com/gitopsd/gitopsd/fixtures/wait"
 	"github.com/gitopsd/gitopsd/policy"
-	"github.com/gitopsd/gitopsd/reconcile/accept"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -169,12 +169,12 @@ func TestPolicyFromGit(t *testing.T) {
 	rules.Apply(repo.Change{Message: "half a rule", Files: repo.Files{"machines/owner.rego": owner + "\ndeny contains"}, Sign: key})
 	until(t, node, "the broken policy is refused in words", func(*state.View) bool {
 		s := source("rules")
-		return s.Trouble != nil && s.Trouble.ID == accept.ReasonBadPolicy && strings.Contains(s.Trouble.Message, "owner.rego:1") && s.Accepted.Commit == second
+		return s.Trouble != nil && s.Trouble.ID == catalog.PolicyBroken && strings.Contains(s.Trouble.Message, "owner.rego:1") && s.Accepted.Commit == second
 	})
 	rules.Apply(repo.Change{Message: "nobody's", Delete: []string{"machines/owner.rego"}, Files: repo.Files{"machines/exemptions.yaml": exempt}})
 	until(t, node, "the unsigned policy is refused", func(*state.View) bool {
 		w := source("rules").Waiting
-		return len(w) == 1 && w[0].ID == accept.ReasonUnsigned && source("rules").PolicyHash == inForce
+		return len(w) == 1 && w[0].ID == catalog.SourceUnsigned && source("rules").PolicyHash == inForce
 	})
 
 	// The repository is gone, and the agent starts again: the policy that was accepted last judges on.

@@ -16,7 +16,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/policy"
-	"github.com/gitopsd/gitopsd/reconcile/accept"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -153,7 +153,7 @@ func (w *policyWatcher) report(err error) {
 	w.refusal.Store(&api.Notice{
 		Severity: api.SeverityError, Node: w.node.View().NodeName(w.node.Host().ID),
 		Reason: state.Reason{
-			ID:      accept.ReasonBadPolicy,
+			ID:      catalog.PolicyBroken,
 			Message: "the policy in " + w.opts.policyDir + " is refused, so the last valid one stays in force: " + first,
 		},
 	})

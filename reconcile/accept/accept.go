@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/compat"
 	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
@@ -76,21 +77,6 @@ type Intake struct {
 
 	approved bool // set for a preview, which assumes approval
 }
-
-// Reasons that acceptance gives.
-const (
-	ReasonFirst     = "source.first"
-	ReasonOmitted   = "source.omitted"
-	ReasonRewind    = "source.rewind"
-	ReasonUnsigned  = "source.unsigned"
-	ReasonBudget    = "prune.budget"
-	ReasonChanges   = "change.budget"
-	ReasonRenamed   = "stack.renamed"
-	ReasonBadPolicy = "policy.broken"
-	ReasonOwned     = "stack.owned"
-	ReasonVolume    = "volume.owned"
-	ReasonUpgrade   = "stack.upgrade"
-)
 
 // Revision plans the effect of a revision: which stacks follow it, are blocked, fail, or are removed.
 // An unchanged stack causes no write. A broken or denied stack does not delay unrelated stacks.
@@ -237,9 +223,9 @@ func (a *acceptance) markAccepted(src *state.Source) {
 func (a *acceptance) revisionError() *state.Reason {
 	for _, p := range a.problems[""] {
 		if p.Severity == manifest.Error {
-			why := &state.Reason{ID: plan.ReasonRender, Message: truncateProblem(p).String()}
+			why := &state.Reason{ID: catalog.RenderFailed, Message: truncateProblem(p).String()}
 			if a.src.Policy {
-				why.ID = ReasonBadPolicy
+				why.ID = catalog.PolicyBroken
 			}
 			return why
 		}

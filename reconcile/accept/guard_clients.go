@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
@@ -14,13 +15,6 @@ import (
 )
 
 // This file guards the ways in which clients reach a deployed service.
-
-// Reasons why a change that takes clients from a service waits.
-const (
-	ReasonPortTakeover    = "port.takeover"
-	ReasonDesertedNetwork = "network.deserted"
-	ReasonBackendLost     = "route.backend-lost"
-)
 
 type hostPort struct {
 	number   uint16
@@ -55,7 +49,7 @@ func indexPublishers(users []data.User) map[hostPort][]publisher {
 func (a *acceptance) checkTakenPorts() []hold {
 	const format = "two stacks would publish the same port: %s"
 	var deployed, kept map[hostPort][]publisher
-	return a.holdEach(ReasonPortTakeover, format, func(next *manifest.Stack, found *findings) {
+	return a.holdEach(catalog.PortTakeover, format, func(next *manifest.Stack, found *findings) {
 		for _, user := range data.UsersOf(next) {
 			own := indexPublishers([]data.User{user})
 			if len(own) > 0 && deployed == nil {
@@ -114,7 +108,7 @@ func hasOtherStack(members []data.User, stack string) bool {
 func (a *acceptance) checkDesertedNetworks() []hold {
 	const format = "the revision would move a service from a shared network to an external one that nobody else uses: %s"
 	var before, after map[string][]data.User // by network
-	return a.holdEach(ReasonDesertedNetwork, format, func(next *manifest.Stack, found *findings) {
+	return a.holdEach(catalog.NetworkDeserted, format, func(next *manifest.Stack, found *findings) {
 		for _, user := range data.UsersOf(next) {
 			for _, old := range a.revision.Predecessors(user) {
 				left := networksNotIn(old.Spec, user.Spec)
@@ -168,7 +162,7 @@ func (a *acceptance) checkLostBackends(old *state.Stack, next *manifest.Stack) *
 		}
 		isServed := slices.ContainsFunc(data.UsersOf(&applied), servesRoute)
 		if isServed && !slices.ContainsFunc(a.revision.ServicesInGit(), servesRoute) {
-			why := plan.Reasonf(ReasonBackendLost, "%s:%d: %s would close: %s",
+			why := plan.Reasonf(catalog.RouteBackendLost, "%s:%d: %s would close: %s",
 				p.File, p.Line, strings.TrimPrefix(p.Subject, manifest.SubjectRoute), truncateProblem(p).Message)
 			return new(why.Advise("correct the Service, or remove the rule"))
 		}

@@ -3,6 +3,7 @@ package accept
 import (
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
@@ -12,15 +13,12 @@ import (
 
 // This file checks whether a revision would start a service empty where it had data. That needs approval.
 
-// ReasonStartsEmpty is given when a revision would start a service without the data that it had.
-const ReasonStartsEmpty = "data.starts-empty"
-
 // checkEmptyStarts holds each stack in which a service would start empty, with the stack that has the service now.
 func (a *acceptance) checkEmptyStarts() []hold {
 	var deleted []string
 	hasDeleted := false
 	const format = "the revision would start a service without its data: %s"
-	return a.holdEach(ReasonStartsEmpty, format, func(next *manifest.Stack, found *findings) {
+	return a.holdEach(catalog.DataStartsEmpty, format, func(next *manifest.Stack, found *findings) {
 		for _, start := range a.emptyStarts(next) {
 			if a.isHeldAsRename(start.From, next.Name) { // that has a reason of its own
 				continue
@@ -61,12 +59,9 @@ func isScratchOfJob(vol state.Volume, spec *manifest.Service) bool {
 	return vol.Kind == manifest.MountAnonymous && deployment.IsOneTimeJob(spec)
 }
 
-// ReasonGeneratedLost is given when a chart would use existing data with other generated values.
-const ReasonGeneratedLost = manifest.RuleGeneratedLost
-
 // checkGeneratedValues holds each stack in which rendering has found such a chart.
 func (a *acceptance) checkGeneratedValues() []hold {
-	return a.holdEach(ReasonGeneratedLost, "%s", func(next *manifest.Stack, found *findings) {
+	return a.holdEach(manifest.RuleGeneratedLost, "%s", func(next *manifest.Stack, found *findings) {
 		for _, p := range a.problems[next.Name] {
 			if p.Rule == manifest.RuleGeneratedLost {
 				found.add("in stack "+p.Stack+", "+p.Message, "")
@@ -92,17 +87,14 @@ func (a *acceptance) emptyStarts(next *manifest.Stack) (out []data.EmptyStart) {
 	return out
 }
 
-// ReasonUnknown is given after a rebuild for data that the saved state does not know.
-const ReasonUnknown = "data.unknown"
-
 // checkUnknownData holds each stack that mounts such data in the first revision after a rebuild. The lost cluster may
 // have deployed that revision, and its programs may have written there.
 func (a *acceptance) checkUnknownData() []hold {
 	const format = "the saved state is older than the data at %s, so that may start empty: " +
 		"if a lost machine had data there, restore it after the approval"
 	_, isFirst := state.Rebuilt.Get(a.v, a.in.Source)
-	return a.holdEach(ReasonUnknown, format, func(next *manifest.Stack, found *findings) {
-		isUnknown := func(why state.Reason) bool { return why.ID == ReasonUnknown }
+	return a.holdEach(catalog.DataUnknown, format, func(next *manifest.Stack, found *findings) {
+		isUnknown := func(why state.Reason) bool { return why.ID == catalog.DataUnknown }
 		if !isFirst && !slices.ContainsFunc(lookup.Stack(a.v, next.Name).Wanted.Reasons, isUnknown) {
 			return
 		}

@@ -3,19 +3,17 @@ package accept
 import (
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// ReasonDataHidden is given when a revision would mount repository content in place of live data.
-const ReasonDataHidden = "data.hidden"
-
 // checkHiddenData holds each stack in which the revision hides data that a deployed service uses.
 func (a *acceptance) checkHiddenData() []hold {
 	const format = "repository files would hide the existing data at %s: remove the files from Git to keep using the data"
-	return a.holdEach(ReasonDataHidden, format, func(next *manifest.Stack, found *findings) {
+	return a.holdEach(catalog.DataHidden, format, func(next *manifest.Stack, found *findings) {
 		if e := a.v.Stacks.Ref(next.Name); e == nil || e.Value.Source != a.in.Source {
 			return
 		}

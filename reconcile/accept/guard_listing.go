@@ -1,6 +1,7 @@
 package accept
 
 import (
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/nodes"
@@ -9,19 +10,11 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// Reasons about the stacks that gitops.yaml lists for a node.
-const (
-	// ReasonUnlisted is given when a stack is no longer listed for its node.
-	ReasonUnlisted = "stack.unlisted"
-	// ReasonNodeConflict is given when a constraint excludes the node for which its stack is listed.
-	ReasonNodeConflict = "stack.node-conflict"
-)
-
 // checkUnlisted holds each stack that stays in Git without its node, also under another name.
 func (a *acceptance) checkUnlisted() []hold {
 	const format = "gitops.yaml no longer lists the stack for node %s, so it could run on any node, " +
 		"and its ports would open on all of them"
-	return a.holdEach(ReasonUnlisted, format, func(next *manifest.Stack, found *findings) {
+	return a.holdEach(catalog.StackUnlisted, format, func(next *manifest.Stack, found *findings) {
 		if next.Node != "" {
 			return
 		}
@@ -49,7 +42,7 @@ func (a *acceptance) checkListedNode(next *manifest.Stack) *state.Reason {
 		service := &next.Services[i]
 		constraints, _ := manifest.ParseConstraints(service.Placement.Constraints) // validated on rendering
 		if unmet := manifest.Unmet(constraints, &node.Facts); unmet != nil {
-			why := plan.Reasonf(ReasonNodeConflict, "%s requires %s, which excludes the stack's node %s",
+			why := plan.Reasonf(catalog.StackNodeConflict, "%s requires %s, which excludes the stack's node %s",
 				service.Name, unmet, next.Node)
 			if pos := next.Origin(service.Name + ".placement"); pos.Line > 0 {
 				why = plan.Reasonf(why.ID, "%s:%d: %s", pos.File, pos.Line, why.Message)

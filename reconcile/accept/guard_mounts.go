@@ -3,18 +3,13 @@ package accept
 import (
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // This file holds a stack that gives data a second writer, a replica no data, or a read-only mount no files.
-
-// Reasons why a change to the mounts of a deployed service needs approval.
-const (
-	ReasonSecondWriter  = "data.second-writer"
-	ReasonSourceMissing = "data.source-missing"
-)
 
 // holdUpdates is holdEach for the container paths that find returns for a service and its predecessor.
 func (a *acceptance) holdUpdates(id, format string, find func(old, next data.User) []string) []hold {
@@ -34,7 +29,7 @@ const shareDataAdvice = "set `x-gitops: {shareData: true}` if the program suppor
 // checkSecondReplicas holds each stack that adds replicas on the data of a single one.
 func (a *acceptance) checkSecondReplicas() []hold {
 	const format = "several replicas would write to the data at %s, which corrupts a database: " + shareDataAdvice
-	return a.holdUpdates(ReasonSecondWriter, format, func(old, next data.User) (paths []string) {
+	return a.holdUpdates(catalog.DataSecondWriter, format, func(old, next data.User) (paths []string) {
 		isScaled := data.MaxReplicas(next.Spec) > 1 && !next.Spec.IsGlobal()
 		if !isScaled && !next.Spec.IsGlobal() || !a.mayGetSecondReplica(old, next.Spec) {
 			return nil
@@ -57,7 +52,7 @@ func isCommonData(m data.Mount) bool { return m.Kind.Has(manifest.GuardApproval)
 // data. They share its name, so clients would get that data only some of the time.
 func (a *acceptance) checkEmptyReplicas() []hold {
 	const format = "a second replica would start with an empty volume, and its clients would not see the existing data (%s)"
-	return a.holdUpdates(ReasonStartsEmpty, format, func(old, next data.User) (names []string) {
+	return a.holdUpdates(catalog.DataStartsEmpty, format, func(old, next data.User) (names []string) {
 		isScaled := data.MaxReplicas(next.Spec) > 1 && !next.Spec.IsGlobal()
 		if !isScaled || next.Spec.Stateful || !a.mayGetSecondReplica(old, next.Spec) {
 			return nil
@@ -96,7 +91,7 @@ func (a *acceptance) mayGetSecondReplica(old data.User, next *manifest.Service) 
 func (a *acceptance) checkMissingSources() []hold {
 	const format = "a read-only mount would be empty, because the commit has no files at %s: " +
 		"correct the mount's path, or restore the files"
-	return a.holdUpdates(ReasonSourceMissing, format, func(old, next data.User) (paths []string) {
+	return a.holdUpdates(catalog.DataSourceMissing, format, func(old, next data.User) (paths []string) {
 		for container, m := range data.LocalMounts(next.Declarations, next.Spec) {
 			c := old.Spec.Container(container)
 			if container == next.Spec.Main().Name {

@@ -4,14 +4,12 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
-
-// ReasonNameTakeover is given when a service would get a DNS name under which clients reach another stack.
-const ReasonNameTakeover = "name.takeover"
 
 // nameIndex has the services with each name on a network.
 type nameIndex map[change.Holding][]data.User
@@ -34,7 +32,7 @@ func (index nameIndex) has(name change.Holding, stack string) bool {
 func (a *acceptance) checkTakenNames() []hold {
 	const format = "the revision would take a share of the clients of another stack: %s"
 	var deployed, kept nameIndex
-	return a.holdEach(ReasonNameTakeover, format, func(next *manifest.Stack, found *findings) {
+	return a.holdEach(catalog.NameTakeover, format, func(next *manifest.Stack, found *findings) {
 		for _, user := range data.UsersOf(next) {
 			for _, name := range a.newNames(user) {
 				if deployed == nil {

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -53,7 +54,7 @@ func (a *acceptance) checkRename(old *state.Stack, volumes []state.Volume) (h ho
 		}
 		if len(h.stacks) == 0 {
 			h.stacks = []string{old.Name}
-			h.why = plan.Reasonf(ReasonRenamed, "stack %s appears to be renamed to %s; its data (including %s) %s, "+
+			h.why = plan.Reasonf(catalog.StackRenamed, "stack %s appears to be renamed to %s; its data (including %s) %s, "+
 				"and %s would start empty: keep the old name with `name: %s`",
 				old.Name, newName, volumes[at].Name, fate, newName, old.Name)
 		}

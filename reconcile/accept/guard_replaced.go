@@ -3,6 +3,7 @@ package accept
 import (
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -10,14 +11,11 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// ReasonReplaced is given when a commit would replace a binary file that a program has written.
-const ReasonReplaced = "data.replaced"
-
 // checkReplacedFiles holds each stack in which the revision does so.
 func (a *acceptance) checkReplacedFiles() []hold {
 	const format = "the commit would replace what the program has written to %s: " +
 		"to keep that, revert the change to the file, or remove the file from Git"
-	return a.holdEach(ReasonReplaced, format, func(next *manifest.Stack, found *findings) {
+	return a.holdEach(catalog.DataReplaced, format, func(next *manifest.Stack, found *findings) {
 		stack := lookup.Stack(a.v, next.Name)
 		if stack.Applied == nil {
 			return
@@ -40,7 +38,7 @@ func (a *acceptance) checkReplacedFiles() []hold {
 // checkFormerPaths holds each stack in which the revision replaces a task that has written to the former path of its data.
 func (a *acceptance) checkFormerPaths() []hold {
 	const format = "the commit would delete what %s: stop its clients and save that with `gitopsctl cp` first"
-	return a.holdEach("data.moved", format, func(next *manifest.Stack, found *findings) {
+	return a.holdEach(catalog.DataMoved, format, func(next *manifest.Stack, found *findings) {
 		for _, t := range a.v.Tasks.Below(next.Name + "/") {
 			path := state.FormerPathOf(a.v, &t.Value)
 			spec := next.Service(t.Value.Service)

@@ -3,19 +3,16 @@ package accept
 import (
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// ReasonSplit is given when a stack begins to mount a relative directory that it would share with another stack under
-// Compose.
-const ReasonSplit = "data.split"
-
 // checkSplitData holds each such stack. One that is deployed with the directory keeps it.
 func (a *acceptance) checkSplitData() []hold {
-	return a.holdEach(ReasonSplit, "%s", func(next *manifest.Stack, found *findings) {
+	return a.holdEach(catalog.DataSplit, "%s", func(next *manifest.Stack, found *findings) {
 		for _, p := range a.problems[next.Name] {
 			isSplit := p.Rule == manifest.RuleDataSplit && p.Subject != ""
 			directory := state.Volume{Kind: manifest.MountData, Name: next.Name + "/" + p.Subject}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
@@ -80,7 +81,7 @@ func (a *acceptance) checkCopiedWriters() []hold {
 		"give each its own data, or " + shareDataAdvice
 	var index *writerIndex
 	a.heirs = map[string][]string{}
-	return a.holdEach(ReasonSecondWriter, format, func(next *manifest.Stack, found *findings) {
+	return a.holdEach(catalog.DataSecondWriter, format, func(next *manifest.Stack, found *findings) {
 		for _, w := range renderedWriters(next) {
 			if index == nil {
 				index = a.indexWriters()

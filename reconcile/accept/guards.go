@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
@@ -64,18 +65,18 @@ func (a *acceptance) revisionReasons() (reasons []state.Reason) {
 	const afterReview = "review `gitopsctl plan`, then run `%s`"
 	approve := deployment.ApproveCommand(a.in.Source, a.in.Bundle.Revision)
 	if flags := a.src.Omitted.Flags(a.in.Bundle.Revision.Ref); flags != "" {
-		why := plan.Reasonf(ReasonOmitted, "it was added again without %s", flags)
+		why := plan.Reasonf(catalog.SourceOmitted, "it was added again without %s", flags)
 		reasons = append(reasons, why.Advise("run `gitopsctl source set %s %s`; "+ifIntended, a.in.Source, flags, approve))
 	}
 	if a.src.Accepted.Commit == "" && !a.src.Yes {
-		why := plan.Reasonf(ReasonFirst, "the first revision of a new source needs approval: "+afterReview, approve)
+		why := plan.Reasonf(catalog.SourceFirst, "the first revision of a new source needs approval: "+afterReview, approve)
 		reasons = append(reasons, why)
 	}
 	if why, holds := a.checkRewind(); holds {
 		reasons = append(reasons, why.Advise(ifIntended+", otherwise push the newer commit again", approve))
 	}
 	if a.in.Relation == RelationUnknown {
-		why := plan.Reasonf(ReasonRewind, "cannot determine whether %s is older than the deployed commit %s: "+
+		why := plan.Reasonf(catalog.SourceRewind, "cannot determine whether %s is older than the deployed commit %s: "+
 			"the commits between them are missing", a.in.Bundle.Revision, plan.ShortCommit(a.src.Accepted))
 		reasons = append(reasons, why.Advise(afterReview, approve))
 	}
@@ -93,16 +94,16 @@ func (a *acceptance) revisionReasons() (reasons []state.Reason) {
 
 func (a *acceptance) checkRewind() (state.Reason, bool) {
 	rev := a.in.Bundle.Revision
-	wasRewound := slices.ContainsFunc(a.src.Waiting, func(why state.Reason) bool { return why.ID == ReasonRewind })
+	wasRewound := slices.ContainsFunc(a.src.Waiting, func(why state.Reason) bool { return why.ID == catalog.SourceRewind })
 	cause := rev.Ref + " was moved back"
 	if before := a.src.Accepted.Ref; before != rev.Ref {
 		cause = "the source now follows " + rev.Ref + " instead of " + before
 	}
 	if wasRewound && a.in.Relation == RelationDiverged {
-		return plan.Reasonf(ReasonRewind, "%s lacks the deployed commit %s because %s",
+		return plan.Reasonf(catalog.SourceRewind, "%s lacks the deployed commit %s because %s",
 			rev, plan.ShortCommit(a.src.Accepted), cause), true
 	}
-	return plan.Reasonf(ReasonRewind, "%s is older than the deployed commit %s because %s",
+	return plan.Reasonf(catalog.SourceRewind, "%s is older than the deployed commit %s because %s",
 		rev, plan.ShortCommit(a.src.Accepted), cause), a.in.Relation == RelationRewind
 }
 
@@ -141,7 +142,7 @@ func (a *acceptance) checkChangeBudget() (state.Reason, bool) {
 			}
 		}
 	}
-	return plan.Reasonf(ReasonChanges, "the revision changes %d of %d services, more than the changeBudget of %d%%",
+	return plan.Reasonf(catalog.ChangeBudget, "the revision changes %d of %d services, more than the changeBudget of %d%%",
 		changed, services, budget), changed*100 > services*budget
 }
 
@@ -188,13 +189,13 @@ func (a *acceptance) checkPruneBudget() (state.Reason, bool) {
 	}
 	switch {
 	case over(len(removed), stacks):
-		return plan.Reasonf(ReasonBudget, "the revision removes %d of %d stacks (%s); %s",
+		return plan.Reasonf(catalog.PruneBudget, "the revision removes %d of %d stacks (%s); %s",
 			len(removed), stacks, strings.Join(removed, ", "), limit(len(removed), stacks)), true
 	case over(lost, services):
-		return plan.Reasonf(ReasonBudget, "the revision removes %d of %d services; %s", lost, services, limit(lost, services)), true
+		return plan.Reasonf(catalog.PruneBudget, "the revision removes %d of %d services; %s", lost, services, limit(lost, services)), true
 	}
 	if data, of := a.lostVolumes(gone); over(len(data), of) {
-		return plan.Reasonf(ReasonBudget,
+		return plan.Reasonf(catalog.PruneBudget,
 			"the revision deletes %d of %d volumes with their data (%s); %s",
 			len(data), of, strings.Join(data, ", "), limit(len(data), of)), true
 	}

@@ -3,6 +3,7 @@ package accept
 import (
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/graph"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
@@ -200,7 +201,7 @@ func endApproval(s *state.Stack) {
 
 // adviseApproval adds the command that approves a source or a stack.
 func adviseApproval(why state.Reason, name string, rev manifest.Revision) state.Reason {
-	if why.ID == ReasonPortTakeover { // on the same node, an approved service cannot start
+	if why.ID == catalog.PortTakeover { // on the same node, an approved service cannot start
 		const advice = "use another port, or remove it from the other stack; if each is meant for its own nodes, run `%s`"
 		return why.Advise(advice, deployment.ApproveCommand(name, rev))
 	}

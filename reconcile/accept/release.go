@@ -3,6 +3,7 @@ package accept
 import (
 	"cmp"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/compat"
 	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
@@ -100,6 +101,6 @@ func (a *acceptance) checkFormat(spec *manifest.Stack) *state.Reason {
 	if key == "" {
 		return nil
 	}
-	return new(plan.Reasonf(ReasonUpgrade, "%s uses %s, which an older gitopsd in the cluster does not support: "+
+	return new(plan.Reasonf(catalog.StackUpgrade, "%s uses %s, which an older gitopsd in the cluster does not support: "+
 		"upgrade all nodes, then run `gitopsctl sync %s`", who, key, spec.Name))
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
@@ -164,7 +165,7 @@ func (a *acceptance) markRetained(s *state.Stack, successors []string) plan.Step
 		}
 		return plan.Step{}
 	}
-	why := plan.Reasonf(change.ReasonPruneWaiting, "%s is no longer in Git but keeps running: it may have been renamed to %s, "+
+	why := plan.Reasonf(catalog.PruneWaiting, "%s is no longer in Git but keeps running: it may have been renamed to %s, "+
 		"which cannot be deployed", s.Name, state.ListSome(successors)).Advise("fix or remove that stack")
 	s.Wanted = state.Wanted{
 		Revision: a.in.Bundle.Revision,
@@ -188,7 +189,7 @@ func (a *acceptance) markRemoved(s *state.Stack) plan.Step {
 		review.applyTo(&s.Wanted)
 		return plan.Step{Action: plan.ActBlock, Reason: s.Wanted.Reasons[0]}
 	}
-	why := plan.Reasonf(plan.ReasonPruned, "removed from Git in %s", rev)
+	why := plan.Reasonf(catalog.ReasonPrune, "removed from Git in %s", rev)
 	if rev.Commit == "" { // a plan of uncommitted files
 		why.Message = "no longer in the directory"
 	}

@@ -3,6 +3,7 @@ package accept
 import (
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/retry"
@@ -135,7 +136,7 @@ func (a *acceptance) retry(e *state.Entry[state.Stack], isForProxy bool) {
 			continue
 		case deployment.HasJustFailed(&e.Value, &svc):
 			rollout.Retry(&svc)
-		case deployment.HasFailed(&svc) && svc.Reason.ID != rollout.ReasonMigrating:
+		case deployment.HasFailed(&svc) && svc.Reason.ID != catalog.RolloutMigrating:
 			deployment.Restart(&svc, a.now())
 		default:
 			continue
@@ -148,5 +149,5 @@ func (a *acceptance) retry(e *state.Entry[state.Stack], isForProxy bool) {
 		deployment.MarkRetry(&next)
 	}
 	a.plan.Items = append(a.plan.Items, append(item, state.Put(next.Name, e.Version, next)))
-	a.addStep(plan.ActAccept, plan.CauseRevision, next.Name, plan.Reasonf(plan.ReasonRevision, "deploying %s again", last.Change()))
+	a.addStep(plan.ActAccept, plan.CauseRevision, next.Name, plan.Reasonf(catalog.ReasonRevision, "deploying %s again", last.Change()))
 }

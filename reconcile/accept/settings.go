@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -15,9 +16,6 @@ func init() { state.Declare(SourceSettings) }
 
 // SourceSettingsFormat is the first log format with [SourceSettings].
 const SourceSettingsFormat = 14
-
-// ReasonEmptiedPolicy holds a revision that leaves nothing of the policy.
-const ReasonEmptiedPolicy = "policy.emptied"
 
 // storeSettings records the settings of an accepted revision, and drops those of removed sources.
 func (a *acceptance) storeSettings() {
@@ -44,6 +42,6 @@ func escapeJSON(data []byte) []byte {
 
 // checkEmptiedPolicy reports whether the revision would replace a policy by an empty one, as a bad merge does.
 func (a *acceptance) checkEmptiedPolicy() (state.Reason, bool) {
-	why := plan.Reasonf(ReasonEmptiedPolicy, "the revision removes all rules and limits of the policy")
+	why := plan.Reasonf(catalog.PolicyEmptied, "the revision removes all rules and limits of the policy")
 	return why, a.in.Bundle.EmptiesPolicy && a.in.Bundle.Revision != a.src.Accepted
 }

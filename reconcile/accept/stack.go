@@ -6,13 +6,13 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/builds"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/compat"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/discovery"
 	"github.com/gitopsd/gitopsd/reconcile/images"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
-	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -34,7 +34,7 @@ func (a *acceptance) checkStackOwner(name string) state.Reason {
 	if !ok || e.Value.Source == a.in.Source || e.Value.Removing {
 		return state.Reason{}
 	}
-	return plan.Reasonf(ReasonOwned, "stack %s belongs to source %s: rename one of the two stacks", name, e.Value.Source)
+	return plan.Reasonf(catalog.StackOwned, "stack %s belongs to source %s: rename one of the two stacks", name, e.Value.Source)
 }
 
 // acceptStack plans the effect of the revision on one stack. spec is nil if it does not render.
@@ -91,7 +91,7 @@ func (a *acceptance) acceptStack(f manifest.FoundStack, spec *manifest.Stack, pr
 			deployment.Follow(&next, state.Applied{Revision: next.Wanted.Revision, Release: next.Wanted.Release}, a.now())
 		}
 		what := cmp.Or(next.Wanted.Trigger.String(), next.Wanted.Revision.String())
-		a.addStep(plan.ActAccept, plan.CauseRevision, f.Name, plan.Reasonf(plan.ReasonRevision, "deploying %s", what))
+		a.addStep(plan.ActAccept, plan.CauseRevision, f.Name, plan.Reasonf(catalog.ReasonRevision, "deploying %s", what))
 	}
 	a.plan.Items = append(a.plan.Items, append(item, state.Put(f.Name, entry.Version, next)))
 }
@@ -144,7 +144,7 @@ func (a *acceptance) evaluate(
 	*w = state.Wanted{Revision: a.in.Bundle.Revision, Problems: limitProblems(problems), Decision: state.DecisionAccepted}
 	if spec == nil {
 		w.Decision = state.DecisionFailed
-		w.Reasons = []state.Reason{{ID: plan.ReasonRender, Message: firstError(problems)}}
+		w.Reasons = []state.Reason{{ID: catalog.RenderFailed, Message: firstError(problems)}}
 		w.Problems = compat.WithDeferralNotices(w.Problems, old.Wanted.Problems)
 		return state.Release{}
 	}
@@ -200,7 +200,7 @@ func (a *acceptance) findDelay(
 	}
 
 	frozen = deployment.FreezeReason(*next, spec)
-	isSuspendedInGit := frozen != nil && frozen.ID == plan.ReasonSuspended && old.Suspended == nil
+	isSuspendedInGit := frozen != nil && frozen.ID == catalog.StackSuspended && old.Suspended == nil
 	if isSuspendedInGit && next.Wanted.Decision == state.DecisionAccepted {
 		next.Wanted.Reasons = []state.Reason{*frozen} // status reads the suspension from here
 	}
@@ -229,7 +229,7 @@ func (r Review) applyTo(w *state.Wanted) {
 		return p.Severity != manifest.Error
 	})
 	for _, p := range limitProblems(errs) { // filtered first, so that notices cannot crowd errors out
-		w.Reasons = append(w.Reasons, state.Reason{ID: rollout.ReasonPolicy, Message: p.String()})
+		w.Reasons = append(w.Reasons, state.Reason{ID: catalog.PolicyDenied, Message: p.String()})
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -12,9 +13,6 @@ import (
 )
 
 // This file names the change behind a deployment that no commit caused, and keeps a failed value from running again.
-
-// ReasonValueFailed is given for a commit that waits, because it would deploy a value that was rolled back.
-const ReasonValueFailed = "value.failed"
 
 // editBatch is how far apart edits of variables may be to count as one change.
 const editBatch = 10 * time.Second
@@ -168,7 +166,7 @@ func (a *acceptance) checkFailedValue(old *state.Stack, spec *manifest.Stack, ne
 	if !hasBegunRollback(a.v, old, last) || a.isValueReplaced(old, last, spec) {
 		return nil
 	}
-	return new(plan.Reasonf(ReasonValueFailed, "%s was rolled back, and this commit would deploy it again", last.Trigger).
+	return new(plan.Reasonf(catalog.ValueFailed, "%s was rolled back, and this commit would deploy it again", last.Trigger).
 		Advise("%s", deployment.NextStep(old.Name, last)))
 }
 

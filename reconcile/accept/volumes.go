@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
@@ -114,7 +115,7 @@ func (a *acceptance) checkVolumeOwners(spec *manifest.Stack) *state.Reason {
 	}
 	for _, vol := range spec.Volumes {
 		if h, ok := a.owners[vol.Name]; ok && h.source != a.in.Source && (h.own || vol.Own()) {
-			return new(plan.Reasonf(ReasonVolume, "volume %s belongs to stack %s of source %s: rename one of the volumes, "+
+			return new(plan.Reasonf(catalog.VolumeOwned, "volume %s belongs to stack %s of source %s: rename one of the volumes, "+
 				"or keep both stacks in one source", vol.Name, h.stack, h.source))
 		}
 	}
@@ -148,9 +149,6 @@ func volumeOwners(v *state.View) map[string]volumeOwner {
 	return out
 }
 
-// ReasonPluginOptions is given when a revision changes the options of a volume that a plugin has created.
-const ReasonPluginOptions = "volume.plugin-options"
-
 // checkPluginOptions returns a reason if a stack changes options that the plugin would never receive.
 func (a *acceptance) checkPluginOptions(spec *manifest.Stack) *state.Reason {
 	for _, vol := range spec.Volumes {
@@ -160,7 +158,7 @@ func (a *acceptance) checkPluginOptions(spec *manifest.Stack) *state.Reason {
 		for _, was := range lookup.Applied(a.v, spec.Name).Stack.Volumes {
 			if was.Name == vol.Name && !maps.Equal(was.Options, vol.Options) {
 				pos := spec.Origin("volumes." + vol.Key)
-				return new(plan.Reasonf(ReasonPluginOptions, "%s:%d: plugin %s cannot change the driver_opts of volume %s; "+
+				return new(plan.Reasonf(catalog.VolumePluginOptions, "%s:%d: plugin %s cannot change the driver_opts of volume %s; "+
 					"revert them, or set another name: for a new volume", pos.File, pos.Line, vol.Driver, vol.Key))
 			}
 		}

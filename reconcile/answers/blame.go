@@ -3,6 +3,7 @@ package answers
 import (
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
@@ -12,9 +13,6 @@ import (
 )
 
 // This file decides whether a deployment is blamed for the broken site of another stack.
-
-// ReasonSiteAwaited is given for a deployment during which a site has failed that does not need its stack.
-const ReasonSiteAwaited = state.ReasonSiteAwaited
 
 // checkOthers handles the broken sites of other stacks. Those for which this one may have to go back come first,
 // because a stall would prevent that.
@@ -76,7 +74,7 @@ func (c *siteCheck) await(site *state.Site) {
 		return
 	}
 	why := Describe(site, c.stack.Name)
-	why.ID = ReasonSiteAwaited
+	why.ID = catalog.SiteAwaited
 	why = why.Restate("%s; this change stays, because the site is not known to need it", why.Message)
 	c.out.Site = site
 	c.out.Failure = why.Advise("see `gitopsctl status %s`; this stall ends once that site answers", site.Stack)

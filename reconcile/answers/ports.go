@@ -20,13 +20,6 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// Reasons of services that clients cannot reach.
-const (
-	ReasonPortClosed = "port.closed"
-	ReasonPortUnused = "port.unused"
-	ReasonDown       = "service.down"
-)
-
 // Service is the input of [CheckPorts].
 type Service struct {
 	View      *state.View
@@ -115,16 +108,16 @@ func (s *Service) checkUpdate(out *PortResult, c *clock) {
 	out.DownSince = cmp.Or(s.DownSince, s.Now)
 	r := &newest.Report
 	// Only the node knows the check of the image, so it says when a health check has used up its time.
-	hasNoProblem := r.Reason.ID == "" || r.Reason.ID == converge.ReasonStarting
+	hasNoProblem := r.Reason.ID == "" || r.Reason.ID == catalog.TaskStarting
 	isBeingChecked := r.Running() && r.Health == state.HealthStarting && hasNoProblem
 	isPausedByPort := s.Planned.Step == state.StepPaused && r.Reason.Is(catalog.ClassNoAnswer)
 	isCertain := isPausedByPort || r.Reason.Cause.Code == state.CauseNeverPassed
 	if isCertain || !isBeingChecked && c.hasPassed(out.DownSince.Add(startTime(s.Target))) {
 		why := cmp.Or(r.Reason, r.Ended, state.Reason{Message: "it has not started"})
-		if why.ID == ReasonPortClosed && newest.FailAt.IsZero() && !isPausedByPort { // nothing shows a mistake
-			why = plan.Reasonf(converge.ReasonStarting, "is still starting: %s yet", why.Cause.Summary)
+		if why.ID == catalog.PortClosed && newest.FailAt.IsZero() && !isPausedByPort { // nothing shows a mistake
+			why = plan.Reasonf(catalog.TaskStarting, "is still starting: %s yet", why.Cause.Summary)
 		}
-		out.Down = plan.Reasonf(ReasonDown, "no task is ready since the update began: %s: ", newest.ID).Quote(why)
+		out.Down = plan.Reasonf(catalog.ServiceDown, "no task is ready since the update began: %s: ", newest.ID).Quote(why)
 		out.Down.Cause = converge.Blame(newest.ID, *r)
 	}
 }
@@ -159,7 +152,7 @@ func (s *Service) checkEntrances(out *PortResult, c *clock) {
 	why := describeClosed(e, sockets)
 	switch {
 	case !isOutage:
-		why.ID = ReasonPortUnused
+		why.ID = catalog.PortUnused
 		if len(open) > 0 && s.View.Format >= state.ImageChecksFormat {
 			why = why.Advise("if it is closed on purpose, run `gitopsctl check %s --accept`", lookup.StackName(s.Key))
 		}
@@ -235,11 +228,11 @@ func (s *Service) checkUnproven(out *PortResult, c *clock) {
 func (s *Service) findLastingFailure(id string, c *clock) state.Reason {
 	e, _ := s.View.Reports.Get(id)
 	r := &e.Value
-	hasFailed := r.Reason.ID == converge.ReasonCrashLoop || r.HasFinished()
+	hasFailed := r.Reason.ID == catalog.TaskCrashLoop || r.HasFinished()
 	if !hasFailed && !c.hasPassed(e.At.Add(s.Target.Update.Deadline.Std())) {
 		return state.Reason{}
 	}
-	return s.asFailure(cmp.Or(r.Reason, r.Ended, plan.Reasonf(ReasonDown, "%s has exited, and is not ready again", id)))
+	return s.asFailure(cmp.Or(r.Reason, r.Ended, plan.Reasonf(catalog.ServiceDown, "%s has exited, and is not ready again", id)))
 }
 
 // checkNewSites handles a service that crashes before its new site has worked. Such a site has no grade.
@@ -355,7 +348,7 @@ func describeClosed(e converge.Entrance, sockets *state.Sockets) state.Reason {
 	case len(sockets.Open) > 0:
 		instead, fix = "listens on "+trim(state.ListSome(sockets.Open)), "correct the port, or make the program listen there"
 	}
-	why := plan.Reasonf(ReasonPortClosed, "%s leads to port %s, but the task %s", trim(e.Name), trim(e.Port), instead).
+	why := plan.Reasonf(catalog.PortClosed, "%s leads to port %s, but the task %s", trim(e.Name), trim(e.Port), instead).
 		Advise("%s", fix)
 	why.Cause.Summary = "nothing listens on port " + trim(e.Port)
 	return why

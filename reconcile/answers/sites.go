@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/imagecheck"
@@ -141,7 +142,7 @@ func (c *siteCheck) mayHaveBroken(site *state.Site) bool {
 }
 
 func isStalledBySite(o *state.Outcome) bool {
-	return o.Kind == state.Stalled && (o.Reason.ID == plan.ReasonRouteErrors || o.Reason.ID == ReasonSiteAwaited)
+	return o.Kind == state.Stalled && (o.Reason.ID == catalog.RouteErrors || o.Reason.ID == catalog.SiteAwaited)
 }
 
 // fail makes a site fail the deployment, once its failure is confirmed. With rivals, it is not undone.
@@ -180,7 +181,7 @@ func isServing(v *state.View, key string, except []string) bool {
 
 // Describe returns the failure of a site as a reason of a stack.
 func Describe(site *state.Site, stack string) state.Reason {
-	why := plan.Reasonf(plan.ReasonRouteErrors, "%s", site.Describe())
+	why := plan.Reasonf(catalog.RouteErrors, "%s", site.Describe())
 	why.Cause = state.Cause{Summary: why.Message, Site: site.URL}
 	if site.Answer == state.AnswerErrors { // the path is not for the public
 		why.Cause.Summary = "requests of clients fail"

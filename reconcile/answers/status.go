@@ -3,6 +3,7 @@ package answers
 import (
 	"fmt"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/discovery"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
@@ -10,9 +11,6 @@ import (
 )
 
 // This file adds what the proxies have seen to a stack's status. Nothing here changes an outcome.
-
-// ReasonErrorsRose is given for a route that had no errors before a deployment, and mostly errors after it.
-const ReasonErrorsRose = "route.errors-rose"
 
 // trustedFaults returns the faults of a stack's routes.
 func trustedFaults(v *state.View, stack string) (all []state.Entry[state.RouteFault]) {
@@ -39,7 +37,7 @@ func RegressionOf(v *state.View, s *state.Stack, rel *state.Release) state.Reaso
 			continue
 		}
 		last, _ := deployment.Latest(s)
-		why := plan.Reasonf(ReasonErrorsRose, "route %s worked before %s, and failed %d of %d requests after it",
+		why := plan.Reasonf(catalog.RouteErrorsRose, "route %s worked before %s, and failed %d of %d requests after it",
 			fault.URL, last.Change(), fault.Failed, fault.Requests)
 		if fault.Path != "" {
 			why.Message += ", such as one for " + fault.Path

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
@@ -72,7 +73,7 @@ func requireListener(t *rollout.Task, svc *state.Service, target *manifest.Servi
 	wait = min(wait, target.Update.Deadline.Std()/2)
 	if !c.hasPassed(t.Since.Add(wait)) {
 		t.Report.Health = state.HealthStarting
-		t.Report.Reason = plan.Reasonf(converge.ReasonStarting, "does not listen on a port yet")
+		t.Report.Reason = plan.Reasonf(catalog.TaskStarting, "does not listen on a port yet")
 	}
 }
 
@@ -117,7 +118,7 @@ func requireRunning(t *rollout.Task, svc *state.Service, target *manifest.Servic
 	hasExited := t.Desired == state.DesiredRun && t.Report.Phase == state.PhaseComplete
 	if isServer && hasExited {
 		t.Report.Phase = state.PhaseFailed
-		t.Report.Reason = plan.Reasonf(plan.ReasonStopped, "exited with code 0, although the "+
+		t.Report.Reason = plan.Reasonf(catalog.TaskStopped, "exited with code 0, although the "+
 			"previous version was a server; keep the program in the foreground, or set `deploy.mode: replicated-job`")
 	}
 }
@@ -139,7 +140,7 @@ func requireReloaded(t *rollout.Task, svc *state.Service, target *manifest.Servi
 	case !t.Current || !t.Report.Running() || t.Report.Spec == "" || !reloads(target):
 	case t.Report.Spec != svc.Target:
 		t.Report.Health = state.HealthStarting
-	case t.Report.Reason.ID == converge.ReasonReload && svc.Bad == "":
+	case t.Report.Reason.ID == catalog.TaskReload && svc.Bad == "":
 		t.Report.Health = state.HealthStarting
 		t.FailAt = svc.Started.Add(misplacedGrace) // its node tries again, since a new name may not have resolved yet
 	}
@@ -177,7 +178,7 @@ func RequireAnswers(v *state.View, t *rollout.Task, svc *state.Service, trials [
 	}
 	if t.Report.Ready() {
 		t.Report.Health = state.HealthStarting
-		t.Report.Reason = plan.Reasonf(converge.ReasonStarting, "has not answered a request yet")
+		t.Report.Reason = plan.Reasonf(catalog.TaskStarting, "has not answered a request yet")
 	}
 	for _, trial := range trials {
 		if isFailing(trial) && t.FailAt.IsZero() {

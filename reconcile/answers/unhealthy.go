@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/internal/imagecheck"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
@@ -78,7 +79,7 @@ func ServesUnchecked(v *state.View, key string) (serves bool, warning state.Reas
 		return false, warning
 	}
 	if imagecheck.HasFailed(lookup.Report(v, t.ID)) || lookup.Service(v, key).WaivedCheck != "" {
-		warning = plan.Reasonf(converge.ReasonUnhealthy, "the health check of its image does not pass, but %s", e.works).
+		warning = plan.Reasonf(catalog.TaskUnhealthy, "the health check of its image does not pass, but %s", e.works).
 			Advise("%s; %s", imagecheck.AdviseDisabling, imagecheck.AdviseRestarting)
 	}
 	return true, warning

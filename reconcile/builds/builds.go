@@ -11,18 +11,11 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
-)
-
-// Reasons about builds.
-const (
-	ReasonBuilding     = "build.running"
-	ReasonBuildFailed  = "build.failed"
-	ReasonNoBuilder    = "build.unavailable"
-	ReasonBuildMissing = "build.missing" // reported by a task whose built image no node has
 )
 
 // BuildPhase is the state of a build.
@@ -149,11 +142,11 @@ func AreNeeded(v *state.View, release string) bool {
 }
 
 // IsBuilding reports whether a stack waits only for builds that are in progress.
-func IsBuilding(s *state.Stack) bool { return s.Waits != nil && s.Waits.ID == ReasonBuilding }
+func IsBuilding(s *state.Stack) bool { return s.Waits != nil && s.Waits.ID == catalog.BuildRunning }
 
 // IsBlocked reports whether a stack waits for a build that has failed or cannot start.
 func IsBlocked(s *state.Stack) bool {
-	return s.Waits != nil && (s.Waits.ID == ReasonBuildFailed || s.Waits.ID == ReasonNoBuilder)
+	return s.Waits != nil && (s.Waits.ID == catalog.BuildFailed || s.Waits.ID == catalog.BuildUnavailable)
 }
 
 // Plan creates, requeues and deletes the build records of the stacks that changed after an
@@ -167,7 +160,7 @@ func Plan(v *state.View, after uint64) []state.Item {
 	}
 	reports, _ := v.Since(after, "reports")
 	for _, task := range reports {
-		if r := v.Reports.Ref(task); r != nil && r.Value.Reason.ID == ReasonBuildMissing {
+		if r := v.Reports.Ref(task); r != nil && r.Value.Reason.ID == catalog.BuildMissing {
 			stacks[lookup.StackName(task)] = true
 		}
 	}
@@ -211,7 +204,7 @@ func buildDemands(v *state.View, st *state.Stack) map[string]buildDemand {
 		add(st.Wanted.Revision, 0, SpecsOfRelease(v, st.Wanted.Release)...)
 	}
 	for id, r := range v.Reports.Below(st.Name + "/") {
-		if r.Value.Reason.ID == ReasonBuildMissing {
+		if r.Value.Reason.ID == catalog.BuildMissing {
 			task, _ := v.Tasks.Get(id)
 			add(task.Value.Revision, r.Version, task.Value.Spec)
 		}

@@ -1,5 +1,5 @@
-// Package catalog has a row for each ID that can become a reason or a concern. Code looks an ID up here, instead of
-// keeping a list or testing a prefix. The texts of `gitopsctl explain` are in cluster/status/explain.
+// Package catalog declares each ID that can become a reason or a concern, and has a row of properties for it. Code looks
+// an ID up here, instead of keeping a list or testing a prefix. Package cluster/status/explain says what each one means.
 package catalog
 
 import (

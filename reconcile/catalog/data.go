@@ -1,69 +1,136 @@
 package catalog
 
-// dataRows are about data, its placement and its copies.
+import "github.com/gitopsd/gitopsd/sync/manifest"
+
+// The IDs about data, its placement and its copies.
+const (
+	BackupDamaged           = "backup.damaged"
+	BackupFailed            = "backup.failed"
+	BackupIncomplete        = "backup.incomplete"
+	BackupLapsed            = "backup.lapsed"
+	BackupLeftOut           = "backup.left-out"
+	BackupOverdue           = "backup.overdue"
+	BackupRepositoryExposed = "backup.repository-exposed"
+	BackupRetentionFailed   = "backup.retention-failed"
+	BackupSnapshotMissing   = "backup.snapshot-missing"
+	BackupSuspect           = "backup.suspect"
+	BackupVerifyFailed      = "backup.verify-failed"
+	CheckpointSkipped       = "checkpoint.skipped"
+	DataHidden              = "data.hidden"
+	DataImageMoved          = "data.image-moved"
+	DataImageVolume         = "data.image-volume"
+	DataMoved               = "data.moved"
+	DataOutsideVolume       = "data.outside-volume"
+	DataReplaced            = "data.replaced"
+	DataSecondWriter        = "data.second-writer"
+	DataSourceMissing       = "data.source-missing"
+	DataSplit               = "data.split"
+	DataStartsEmpty         = "data.starts-empty"
+	DataUnknown             = "data.unknown"
+	FilesEdited             = "files.edited"
+	FilesLeftBehind         = "files.left-behind"
+	FilesReplaced           = "files.replaced"
+	FilesUnshared           = "files.unshared"
+	PlacementAmbiguous      = "placement.ambiguous"
+	PlacementCrowded        = "placement.crowded"
+	PlacementDataNotMoved   = "placement.data-not-moved"
+	PlacementEmptyDirectory = "placement.empty-directory"
+	PlacementFilesMissing   = "placement.files-missing"
+	PlacementLooking        = "placement.looking"
+	PlacementPinned         = "placement.pinned"
+	PlacementSuperseded     = "placement.superseded"
+	StandbyAbandoned        = "standby.abandoned"
+	StandbyAvailable        = "standby.available"
+	StandbyBlocked          = "standby.blocked"
+	StandbyCleanup          = "standby.cleanup"
+	StandbyFailedOver       = "standby.failed-over"
+	StandbyFailing          = "standby.failing"
+	StandbyFailingOver      = "standby.failing-over"
+	StandbyFewServers       = "standby.few-servers"
+	StandbyMissing          = "standby.missing"
+	StandbyStale            = "standby.stale"
+	VolumeApart             = "volume.apart"
+	VolumeDataMissing       = "volume.data-missing"
+	VolumeHeld              = "volume.held"
+	VolumeHolding           = "volume.holding"
+	VolumeInUse             = "volume.in-use"
+	VolumeLink              = "volume.link"
+	VolumeMissing           = "volume.missing"
+	VolumeNotFound          = "volume.not-found"
+	VolumeOldData           = "volume.old-data"
+	VolumeOwned             = "volume.owned"
+	VolumePluginOptions     = "volume.plugin-options"
+	VolumePrivate           = "volume.private"
+	VolumeRestoreFailed     = "volume.restore-failed"
+	VolumeRestoreStranded   = "volume.restore-stranded"
+	VolumeRollbackFailed    = "volume.rollback-failed"
+	VolumeSplit             = "volume.split"
+	VolumeStuck             = "volume.stuck"
+)
+
 var dataRows = map[string]Row{
-	"backup.damaged":            {Alert: Urgent, Kind: "backup"},
-	"backup.failed":             {Alert: Urgent, Kind: "backup"},
-	"backup.incomplete":         {Alert: Urgent, Kind: "backup"},
-	"backup.lapsed":             {Alert: Urgent, Kind: "backup"},
-	"backup.left-out":           {Alert: Urgent, Kind: "backup"},
-	"backup.overdue":            {Alert: Urgent, Kind: "backup"},
-	"backup.repository-exposed": {Alert: Urgent, Kind: "backup"},
-	"backup.retention-failed":   {Alert: Urgent, Kind: "backup"},
-	"backup.snapshot-missing":   {Alert: Usual, Kind: "backup"},
-	"backup.suspect":            {Alert: Urgent, Kind: "backup"},
-	"backup.verify-failed":      {Alert: Urgent, Kind: "backup"},
-	"checkpoint.skipped":        {Alert: Usual},
-	"data-unseen":               {Alert: Usual},
-	"data.generated-values":     {Alert: Usual, Fault: NoFault, EndedBy: ByApproval, Class: ClassHold},
-	"data.hidden":               {Alert: Usual, Fault: NoFault, EndedBy: ByApproval, Class: ClassHold},
-	"data.image-moved":          {Alert: Usual, Fault: NoFault, EndedBy: ByApproval, Class: ClassData},
-	"data.image-volume":         {Alert: Usual},
-	"data.moved":                {Alert: Usual, Fault: NoFault, EndedBy: ByApproval, Class: ClassHold},
-	"data.outside-volume":       {Alert: Usual},
-	"data.replaced":             {Alert: Usual, Fault: NoFault, EndedBy: ByApproval, Class: ClassHold},
-	"data.second-writer":        {Alert: Usual, Fault: NoFault, EndedBy: ByApproval, Class: ClassHold},
-	"data.source-missing":       {Alert: Usual, Fault: NoFault, EndedBy: ByApproval, Class: ClassHold},
-	"data.split":                {Alert: Usual, Fault: NoFault, EndedBy: ByApproval, Class: ClassHold},
-	"data.starts-empty":         {Alert: Usual, Fault: NoFault, EndedBy: ByApproval, Class: ClassHold},
-	"data.unknown":              {Alert: Usual, Fault: NoFault, EndedBy: ByApproval, Class: ClassHold},
-	"files.edited":              {Alert: Silent},
-	"files.left-behind":         {Alert: Usual},
-	"files.replaced":            {Alert: Silent},
-	"files.unshared":            {Alert: Usual},
-	"placement.ambiguous":       {Alert: Usual, Fault: FaultCluster, EndedBy: ByOperator, Class: ClassUnplaced | ClassData},
-	"placement.crowded":         {Alert: Silent},
-	"placement.data-not-moved":  {Alert: Usual, Fault: FaultCluster, EndedBy: ByOperator, Class: ClassUnplaced | ClassData},
-	"placement.empty-directory": {Alert: Usual},
-	"placement.files-missing":   {Alert: Usual, Fault: FaultCluster, EndedBy: ByOperator, Class: ClassUnplaced | ClassData},
-	"placement.looking":         {Alert: Symptom, Fault: NoFault, EndedBy: ByItself, Class: ClassWaiting},
-	"placement.pinned":          {Alert: Usual},
-	"placement.superseded":      {Alert: Usual, Fault: FaultCluster, EndedBy: ByOperator, Class: ClassUnplaced | ClassData},
-	"standby.abandoned":         {Alert: Usual},
-	"standby.available":         {Alert: Usual},
-	"standby.blocked":           {Alert: Usual},
-	"standby.cleanup":           {Alert: Usual},
-	"standby.failed-over":       {Alert: Urgent},
-	"standby.failing":           {Alert: Usual},
-	"standby.failing-over":      {Alert: Usual},
-	"standby.few-servers":       {Alert: Usual},
-	"standby.missing":           {Alert: Usual},
-	"standby.stale":             {Alert: Usual},
-	"volume.apart":              {Alert: Usual, Fault: FaultCluster, EndedBy: ByOperator, Class: ClassUnplaced | ClassData},
-	"volume.data-missing":       {Alert: Urgent, Class: ClassNews},
-	"volume.held":               {Alert: Usual},
-	"volume.holding":            {Alert: Usual},
-	"volume.in-use":             {Alert: Usual, Fault: FaultCluster, EndedBy: ByOperator, Class: ClassUnplaced},
-	"volume.link":               {Alert: Usual, Fault: FaultCluster, EndedBy: ByOperator, Class: ClassRefusal},
-	"volume.missing":            {Alert: Usual, Fault: FaultCluster, EndedBy: ByOperator, Class: ClassRefusal},
-	"volume.not-found":          {Alert: Usual, Fault: FaultCluster, EndedBy: ByOperator, Class: ClassUnplaced | ClassData},
-	"volume.old-data":           {Alert: Usual},
-	"volume.owned":              {Alert: Usual, Fault: FaultChange, EndedBy: ByCommit},
-	"volume.plugin-options":     {Alert: Usual, Fault: FaultChange, EndedBy: ByCommit},
-	"volume.private":            {Alert: Usual, Fault: FaultCluster, EndedBy: ByOperator, Class: ClassRefusal},
-	"volume.restore-failed":     {Alert: Urgent, Repeats: true},
-	"volume.restore-stranded":   {Alert: Urgent},
-	"volume.rollback-failed":    {Alert: Urgent},
-	"volume.split":              {Alert: Urgent, Fault: FaultCluster, EndedBy: ByOperator, Class: ClassUnplaced | ClassData},
-	"volume.stuck":              {Alert: Usual},
+	BackupDamaged:              {Alert: Urgent, Kind: "backup"},
+	BackupFailed:               {Alert: Urgent, Kind: "backup"},
+	BackupIncomplete:           {Alert: Urgent, Kind: "backup"},
+	BackupLapsed:               {Alert: Urgent, Kind: "backup"},
+	BackupLeftOut:              {Alert: Urgent, Kind: "backup"},
+	BackupOverdue:              {Alert: Urgent, Kind: "backup"},
+	BackupRepositoryExposed:    {Alert: Urgent, Kind: "backup"},
+	BackupRetentionFailed:      {Alert: Urgent, Kind: "backup"},
+	BackupSnapshotMissing:      {Alert: Usual, Kind: "backup"},
+	BackupSuspect:              {Alert: Urgent, Kind: "backup"},
+	BackupVerifyFailed:         {Alert: Urgent, Kind: "backup"},
+	CheckpointSkipped:          {Alert: Usual},
+	manifest.RuleDataUnseen:    {Alert: Usual},
+	manifest.RuleGeneratedLost: {Alert: Usual, Fault: NoFault, EndedBy: ByApproval, Class: ClassHold},
+	DataHidden:                 {Alert: Usual, Fault: NoFault, EndedBy: ByApproval, Class: ClassHold},
+	DataImageMoved:             {Alert: Usual, Fault: NoFault, EndedBy: ByApproval, Class: ClassData},
+	DataImageVolume:            {Alert: Usual},
+	DataMoved:                  {Alert: Usual, Fault: NoFault, EndedBy: ByApproval, Class: ClassHold},
+	DataOutsideVolume:          {Alert: Usual},
+	DataReplaced:               {Alert: Usual, Fault: NoFault, EndedBy: ByApproval, Class: ClassHold},
+	DataSecondWriter:           {Alert: Usual, Fault: NoFault, EndedBy: ByApproval, Class: ClassHold},
+	DataSourceMissing:          {Alert: Usual, Fault: NoFault, EndedBy: ByApproval, Class: ClassHold},
+	DataSplit:                  {Alert: Usual, Fault: NoFault, EndedBy: ByApproval, Class: ClassHold},
+	DataStartsEmpty:            {Alert: Usual, Fault: NoFault, EndedBy: ByApproval, Class: ClassHold},
+	DataUnknown:                {Alert: Usual, Fault: NoFault, EndedBy: ByApproval, Class: ClassHold},
+	FilesEdited:                {Alert: Silent},
+	FilesLeftBehind:            {Alert: Usual},
+	FilesReplaced:              {Alert: Silent},
+	FilesUnshared:              {Alert: Usual},
+	PlacementAmbiguous:         {Alert: Usual, Fault: FaultCluster, EndedBy: ByOperator, Class: ClassUnplaced | ClassData},
+	PlacementCrowded:           {Alert: Silent},
+	PlacementDataNotMoved:      {Alert: Usual, Fault: FaultCluster, EndedBy: ByOperator, Class: ClassUnplaced | ClassData},
+	PlacementEmptyDirectory:    {Alert: Usual},
+	PlacementFilesMissing:      {Alert: Usual, Fault: FaultCluster, EndedBy: ByOperator, Class: ClassUnplaced | ClassData},
+	PlacementLooking:           {Alert: Symptom, Fault: NoFault, EndedBy: ByItself, Class: ClassWaiting},
+	PlacementPinned:            {Alert: Usual},
+	PlacementSuperseded:        {Alert: Usual, Fault: FaultCluster, EndedBy: ByOperator, Class: ClassUnplaced | ClassData},
+	StandbyAbandoned:           {Alert: Usual},
+	StandbyAvailable:           {Alert: Usual},
+	StandbyBlocked:             {Alert: Usual},
+	StandbyCleanup:             {Alert: Usual},
+	StandbyFailedOver:          {Alert: Urgent},
+	StandbyFailing:             {Alert: Usual},
+	StandbyFailingOver:         {Alert: Usual},
+	StandbyFewServers:          {Alert: Usual},
+	StandbyMissing:             {Alert: Usual},
+	StandbyStale:               {Alert: Usual},
+	VolumeApart:                {Alert: Usual, Fault: FaultCluster, EndedBy: ByOperator, Class: ClassUnplaced | ClassData},
+	VolumeDataMissing:          {Alert: Urgent, Class: ClassNews},
+	VolumeHeld:                 {Alert: Usual},
+	VolumeHolding:              {Alert: Usual},
+	VolumeInUse:                {Alert: Usual, Fault: FaultCluster, EndedBy: ByOperator, Class: ClassUnplaced},
+	VolumeLink:                 {Alert: Usual, Fault: FaultCluster, EndedBy: ByOperator, Class: ClassRefusal},
+	VolumeMissing:              {Alert: Usual, Fault: FaultCluster, EndedBy: ByOperator, Class: ClassRefusal},
+	VolumeNotFound:             {Alert: Usual, Fault: FaultCluster, EndedBy: ByOperator, Class: ClassUnplaced | ClassData},
+	VolumeOldData:              {Alert: Usual},
+	VolumeOwned:                {Alert: Usual, Fault: FaultChange, EndedBy: ByCommit},
+	VolumePluginOptions:        {Alert: Usual, Fault: FaultChange, EndedBy: ByCommit},
+	VolumePrivate:              {Alert: Usual, Fault: FaultCluster, EndedBy: ByOperator, Class: ClassRefusal},
+	VolumeRestoreFailed:        {Alert: Urgent, Repeats: true},
+	VolumeRestoreStranded:      {Alert: Urgent},
+	VolumeRollbackFailed:       {Alert: Urgent},
+	VolumeSplit:                {Alert: Urgent, Fault: FaultCluster, EndedBy: ByOperator, Class: ClassUnplaced | ClassData},
+	VolumeStuck:                {Alert: Usual},
 }

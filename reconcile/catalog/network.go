@@ -1,47 +1,92 @@
 package catalog
 
-// networkRows are about networks, routes and sites.
+import "github.com/gitopsd/gitopsd/sync/manifest"
+
+// The IDs about networks, routes and sites.
+const (
+	AddressConflict              = "address.conflict"
+	AddressHealthPort            = "address.health-port"
+	AddressNoStandby             = "address.no-standby"
+	AddressUnheld                = "address.unheld"
+	CertificateExpiring          = "certificate.expiring"
+	CertificateFailed            = "certificate.failed"
+	DNSRecordConflict            = "dns-record.conflict"
+	DNSRecordFailed              = "dns-record.failed"
+	DNSRecordNoTarget            = "dns-record.no-target"
+	GeneratedCertificateExpiring = "generated.certificate-expiring"
+	NameTakeover                 = "name.takeover"
+	NetworkKept                  = "network-kept"
+	NetworkDeserted              = "network.deserted"
+	NetworkFull                  = "network.full"
+	NetworkPolicyFailed          = "network.policy-failed"
+	NetworkRecreated             = "network.recreated"
+	NetworkUnencrypted           = "network.unencrypted"
+	NetworkVIPDisabled           = "network.vip-disabled"
+	NetworkVIPUnavailable        = "network.vip-unavailable"
+	OverlayUnreachable           = "overlay.unreachable"
+	PortClosed                   = "port.closed"
+	PortShared                   = "port.shared"
+	PortTaken                    = "port.taken"
+	PortTakeover                 = "port.takeover"
+	PortUnused                   = "port.unused"
+	RouteAuth                    = "route.auth"
+	RouteBackendLost             = "route.backend-lost"
+	RouteConflict                = "route.conflict"
+	RouteErrors                  = "route.errors"
+	RouteErrorsRose              = "route.errors-rose"
+	RouteNoTasks                 = "route.no-tasks"
+	RoutePending                 = "route.pending"
+	RoutePort                    = "route.port"
+	RouteProxy                   = "route.proxy"
+	RouteUnreachable             = "route.unreachable"
+	SiteAwaited                  = "site.awaited"
+	SiteCertificate              = "site.certificate"
+	SiteInvalidRule              = "site.invalid-rule"
+	SiteProxyStopped             = "site.proxy-stopped"
+	SiteUnproven                 = "site.unproven"
+)
+
 var networkRows = map[string]Row{
-	"address.conflict":               {Alert: Usual},
-	"address.health-port":            {Alert: Usual},
-	"address.no-standby":             {Alert: Usual},
-	"address.unheld":                 {Alert: Usual},
-	"certificate.expiring":           {Alert: Urgent},
-	"certificate.failed":             {Alert: Urgent},
-	"dns-record.conflict":            {Alert: Usual},
-	"dns-record.failed":              {Alert: Usual},
-	"dns-record.no-target":           {Alert: Usual},
-	"generated.certificate-expiring": {Alert: Urgent},
-	"name.takeover":                  {Alert: Usual, Fault: NoFault, EndedBy: ByApproval, Class: ClassHold},
-	"network-kept":                   {Alert: Usual},
-	"network.deserted":               {Alert: Usual, Fault: NoFault, EndedBy: ByApproval, Class: ClassHold},
-	"network.full":                   {Alert: Usual, Fault: FaultCluster, EndedBy: ByOperator, Class: ClassUnplaced},
-	"network.policy-failed":          {Alert: Usual},
-	"network.recreated":              {Alert: Usual},
-	"network.unencrypted":            {Alert: Usual},
-	"network.vip-disabled":           {Alert: Usual},
-	"network.vip-unavailable":        {Alert: Usual},
-	"overlay.unreachable":            {Alert: Link},
-	"port.closed":                    {Alert: Symptom, Fault: FaultChange, EndedBy: ByCommit, Class: ClassNoAnswer},
-	"port.shared":                    {Alert: Usual},
-	"port.taken":                     {Alert: Usual, Fault: FaultCluster, EndedBy: ByOperator, Class: ClassNoAnswer},
-	"port.takeover":                  {Alert: Usual, Fault: NoFault, EndedBy: ByApproval, Class: ClassHold},
-	"port.unused":                    {Alert: Usual},
-	"route-closed":                   {Alert: Usual},
-	"route-exposed":                  {Alert: Urgent},
-	"route.auth":                     {Alert: Usual},
-	"route.backend-lost":             {Alert: Usual, Fault: FaultChange, EndedBy: ByCommit, Class: ClassPublic},
-	"route.conflict":                 {Alert: Usual, Fault: FaultChange, EndedBy: ByCommit},
-	"route.errors":                   {Alert: Symptom, Fault: FaultUnknown, EndedBy: ByCommit, Class: ClassNoAnswer | ClassExpiry, next: "see `gitopsctl logs STACK`"},
-	"route.errors-rose":              {Alert: Usual, Fault: FaultUnknown, EndedBy: ByCommit, Class: ClassFails | ClassExpiry, next: "see `gitopsctl logs STACK`"},
-	"route.no-tasks":                 {Alert: Symptom, Fault: NoFault, EndedBy: ByItself, Class: ClassWaiting},
-	"route.pending":                  {Alert: Silent},
-	"route.port":                     {Alert: Usual, Fault: FaultChange, EndedBy: ByCommit},
-	"route.proxy":                    {Alert: Usual},
-	"route.unreachable":              {Alert: Symptom},
-	"site.awaited":                   {Alert: Usual, Fault: FaultUnknown, EndedBy: ByItself, Class: ClassNoAnswer | ClassSite},
-	"site.certificate":               {Alert: Urgent, Class: ClassSite},
-	"site.invalid-rule":              {Alert: Usual, Class: ClassSite},
-	"site.proxy-stopped":             {Alert: Stop, Class: ClassSite},
-	"site.unproven":                  {Alert: Symptom, Class: ClassSite},
+	AddressConflict:              {Alert: Usual},
+	AddressHealthPort:            {Alert: Usual},
+	AddressNoStandby:             {Alert: Usual},
+	AddressUnheld:                {Alert: Usual},
+	CertificateExpiring:          {Alert: Urgent},
+	CertificateFailed:            {Alert: Urgent},
+	DNSRecordConflict:            {Alert: Usual},
+	DNSRecordFailed:              {Alert: Usual},
+	DNSRecordNoTarget:            {Alert: Usual},
+	GeneratedCertificateExpiring: {Alert: Urgent},
+	NameTakeover:                 {Alert: Usual, Fault: NoFault, EndedBy: ByApproval, Class: ClassHold},
+	NetworkKept:                  {Alert: Usual},
+	NetworkDeserted:              {Alert: Usual, Fault: NoFault, EndedBy: ByApproval, Class: ClassHold},
+	NetworkFull:                  {Alert: Usual, Fault: FaultCluster, EndedBy: ByOperator, Class: ClassUnplaced},
+	NetworkPolicyFailed:          {Alert: Usual},
+	NetworkRecreated:             {Alert: Usual},
+	NetworkUnencrypted:           {Alert: Usual},
+	NetworkVIPDisabled:           {Alert: Usual},
+	NetworkVIPUnavailable:        {Alert: Usual},
+	OverlayUnreachable:           {Alert: Link},
+	PortClosed:                   {Alert: Symptom, Fault: FaultChange, EndedBy: ByCommit, Class: ClassNoAnswer},
+	PortShared:                   {Alert: Usual},
+	PortTaken:                    {Alert: Usual, Fault: FaultCluster, EndedBy: ByOperator, Class: ClassNoAnswer},
+	PortTakeover:                 {Alert: Usual, Fault: NoFault, EndedBy: ByApproval, Class: ClassHold},
+	PortUnused:                   {Alert: Usual},
+	manifest.RuleClosed:          {Alert: Usual},
+	manifest.RuleExposed:         {Alert: Urgent},
+	RouteAuth:                    {Alert: Usual},
+	RouteBackendLost:             {Alert: Usual, Fault: FaultChange, EndedBy: ByCommit, Class: ClassPublic},
+	RouteConflict:                {Alert: Usual, Fault: FaultChange, EndedBy: ByCommit},
+	RouteErrors:                  {Alert: Symptom, Fault: FaultUnknown, EndedBy: ByCommit, Class: ClassNoAnswer | ClassExpiry, next: "see `gitopsctl logs STACK`"},
+	RouteErrorsRose:              {Alert: Usual, Fault: FaultUnknown, EndedBy: ByCommit, Class: ClassFails | ClassExpiry, next: "see `gitopsctl logs STACK`"},
+	RouteNoTasks:                 {Alert: Symptom, Fault: NoFault, EndedBy: ByItself, Class: ClassWaiting},
+	RoutePending:                 {Alert: Silent},
+	RoutePort:                    {Alert: Usual, Fault: FaultChange, EndedBy: ByCommit},
+	RouteProxy:                   {Alert: Usual},
+	RouteUnreachable:             {Alert: Symptom},
+	SiteAwaited:                  {Alert: Usual, Fault: FaultUnknown, EndedBy: ByItself, Class: ClassNoAnswer | ClassSite},
+	SiteCertificate:              {Alert: Urgent, Class: ClassSite},
+	SiteInvalidRule:              {Alert: Usual, Class: ClassSite},
+	SiteProxyStopped:             {Alert: Stop, Class: ClassSite},
+	SiteUnproven:                 {Alert: Symptom, Class: ClassSite},
 }

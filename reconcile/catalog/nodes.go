@@ -1,30 +1,58 @@
 package catalog
 
-// nodeRows are about nodes and the cluster.
+// The IDs about nodes and the cluster.
+const (
+	ClusterHookFailed = "cluster-hook.failed"
+	ClusterHookMaxNodes = "cluster-hook.max-nodes"
+	ClusterNoLeader = "cluster.no-leader"
+	DiskFull = "disk.full"
+	LogsUndelivered = "logs.undelivered"
+	NodeAgentStopped = "node.agent-stopped"
+	NodeCloned = "node.cloned"
+	NodeDiskFull = "node.disk-full"
+	NodeDiskLow = "node.disk-low"
+	NodeDNS = "node.dns"
+	NodeEvicted = "node.evicted"
+	NodeFirewall = "node.firewall"
+	NodeGone = "node.gone"
+	NodeHeld = "node.held"
+	NodeHostDisk = "node.host-disk"
+	NodeListener = "node.listener"
+	NodeNotJoined = "node.not-joined"
+	NodeOvercommitted = "node.overcommitted"
+	NodePort = "node.port"
+	NodeRuntime = "node.runtime"
+	NodeStuck = "node.stuck"
+	NodeUnreached = "node.unreached"
+	NotifyFailed = "notify.failed"
+	RecordUnreadable = "record.unreadable"
+	RestorePending = "restore.pending"
+)
+
 var nodeRows = map[string]Row{
-	"cluster-hook.failed":    {Alert: Usual},
-	"cluster-hook.max-nodes": {Alert: Usual},
-	"cluster.no-leader":      {Alert: Usual},
-	"disk.full":              {Alert: Urgent},
-	"logs.undelivered":       {Alert: Usual},
-	"node.agent-stopped":     {Alert: Silent},
-	"node.cloned":            {Alert: Urgent},
-	"node.disk-full":         {Alert: Urgent},
-	"node.disk-low":          {Alert: Urgent},
-	"node.dns":               {Alert: Usual},
-	"node.evicted":           {Alert: Usual},
-	"node.firewall":          {Alert: Usual},
-	"node.gone":              {Alert: Absence, Kind: "node-lost", Fault: FaultCluster, EndedBy: ByOperator, Class: ClassNodeDown},
-	"node.held":              {Alert: Absence, Kind: "node-lost", Fault: FaultCluster, EndedBy: ByOperator, Class: ClassNodeDown},
-	"node.host-disk":         {Alert: Urgent},
-	"node.listener":          {Alert: Usual},
-	"node.not-joined":        {Alert: Usual, Fault: FaultCluster, EndedBy: ByOperator, Class: ClassNodeDown},
-	"node.overcommitted":     {Alert: Usual},
-	"node.port":              {Alert: Usual},
-	"node.runtime":           {Alert: Delayed, Fault: FaultCluster, EndedBy: ByOperator, Class: ClassNodeDown | ClassWaiting},
-	"node.stuck":             {Alert: Usual},
-	"node.unreached":         {Alert: Usual},
-	"notify.failed":          {Alert: Silent},
-	"record.unreadable":      {Alert: Usual},
-	"restore.pending":        {Alert: Usual},
+	ClusterHookFailed:    {Alert: Usual},
+	ClusterHookMaxNodes: {Alert: Usual},
+	ClusterNoLeader:      {Alert: Usual},
+	DiskFull:              {Alert: Urgent},
+	LogsUndelivered:       {Alert: Usual},
+	NodeAgentStopped:     {Alert: Silent},
+	NodeCloned:            {Alert: Urgent},
+	NodeDiskFull:         {Alert: Urgent},
+	NodeDiskLow:          {Alert: Urgent},
+	NodeDNS:               {Alert: Usual},
+	NodeEvicted:           {Alert: Usual},
+	NodeFirewall:          {Alert: Usual},
+	NodeGone:              {Alert: Absence, Kind: "node-lost", Fault: FaultCluster, EndedBy: ByOperator, Class: ClassNodeDown},
+	NodeHeld:              {Alert: Absence, Kind: "node-lost", Fault: FaultCluster, EndedBy: ByOperator, Class: ClassNodeDown},
+	NodeHostDisk:         {Alert: Urgent},
+	NodeListener:          {Alert: Usual},
+	NodeNotJoined:        {Alert: Usual, Fault: FaultCluster, EndedBy: ByOperator, Class: ClassNodeDown},
+	NodeOvercommitted:     {Alert: Usual},
+	NodePort:              {Alert: Usual},
+	NodeRuntime:           {Alert: Delayed, Fault: FaultCluster, EndedBy: ByOperator, Class: ClassNodeDown | ClassWaiting},
+	NodeStuck:             {Alert: Usual},
+	NodeUnreached:         {Alert: Usual},
+	NotifyFailed:          {Alert: Silent},
+	RecordUnreadable:      {Alert: Usual},
+	RestorePending:        {Alert: Usual},
 }

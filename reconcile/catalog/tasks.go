@@ -1,83 +1,165 @@
 package catalog
 
-// taskRows are about tasks, their images and their credentials.
+import "github.com/gitopsd/gitopsd/sync/manifest"
+
+// The IDs about tasks, their images and their credentials.
+const (
+	AutoscaleAsleep     = "autoscale.asleep"
+	AutoscaleUnmeasured = "autoscale.unmeasured"
+	DockerRefused       = "docker.refused"
+	DockerSocketLost    = "docker.socket-lost"
+	DockerUnserved      = "docker.unserved"
+	DriftFile           = "drift.file"
+	DriftImage          = "drift.image"
+	DriftLimits         = "drift.limits"
+	DriftMissing        = "drift.missing"
+	DriftPaused         = "drift.paused"
+	IdentityFailed      = "identity.failed"
+	IdentityUnavailable = "identity.unavailable"
+	ImageAvailable      = "image.available"
+	ImageDenied         = "image.denied"
+	ImageEarlierDigest  = "image.earlier-digest"
+	ImageFailed         = "image.failed"
+	ImageMissing        = "image.missing"
+	ImagePulling        = "image.pulling"
+	ImageRegistry       = "image.registry"
+	ImageUnscanned      = "image.unscanned"
+	ImageUnsigned       = "image.unsigned"
+	ImageUnverified     = "image.unverified"
+	ImageVulnerable     = "image.vulnerable"
+	JobDeadline         = "job.deadline"
+	JobFailed           = "job.failed"
+	JobImageMissing     = "job.image-missing"
+	JobMissed           = "job.missed"
+	JobUndone           = "job.undone"
+	ProcessEventsLost   = "process.events-lost"
+	ProcessKilled       = "process.killed"
+	ProcessNoService    = "process.no-service"
+	ProcessUnlisted     = "process.unlisted"
+	ProcessUnwatched    = "process.unwatched"
+	SecretStoreExpired  = "secret-store.expired"
+	SecretStoreLease    = "secret-store.lease"
+	SecretStorePending  = "secret-store.pending"
+	SecretStoreRead     = "secret-store.read"
+	SecretStoreToken    = "secret-store.token"
+	SecretMissing       = "secret.missing"
+	ServiceDown         = "service.down"
+	ServiceStopped      = "service.stopped"
+	TaskAttempts        = "task.attempts"
+	TaskCrashLoop       = "task.crash-loop"
+	TaskCreate          = "task.create"
+	TaskCredentials     = "task.credentials"
+	TaskCredentialsHeld = "task.credentials-held"
+	TaskDataAwaited     = "task.data-awaited"
+	TaskExited          = "task.exited"
+	TaskHook            = "task.hook"
+	TaskInit            = "task.init"
+	TaskJoinedStopped   = "task.joined-stopped"
+	TaskLease           = "task.lease"
+	TaskLeaseAwaited    = "task.lease-awaited"
+	TaskLeavingAwaited  = "task.leaving-awaited"
+	TaskLost            = "task.lost"
+	TaskMissing         = "task.missing"
+	TaskNodeAwaited     = "task.node-awaited"
+	TaskNodeGone        = "task.node-gone"
+	TaskOneOff          = "task.one-off"
+	TaskOOM             = "task.oom"
+	TaskOOMKills        = "task.oom-kills"
+	TaskOrder           = "task.order"
+	TaskPreparing       = "task.preparing"
+	TaskProcessLimit    = "task.process-limit"
+	TaskReload          = "task.reload"
+	TaskRestart         = "task.restart"
+	TaskShared          = "task.shared"
+	TaskStart           = "task.start"
+	TaskStarting        = "task.starting"
+	TaskStop            = "task.stop"
+	TaskStopped         = "task.stopped"
+	TaskSuperseded      = "task.superseded"
+	TaskUnhealthy       = "task.unhealthy"
+	TaskUnplaced        = "task.unplaced"
+	TaskUnready         = "task.unready"
+	TemplateChanged     = "template.changed"
+	TemplateFailed      = "template.failed"
+)
+
 var taskRows = map[string]Row{
-	"autoscale.asleep":      {Alert: Usual},
-	"autoscale.unmeasured":  {Alert: Usual},
-	"docker.refused":        {Alert: Usual},
-	"docker.socket-lost":    {Alert: Usual},
-	"docker.unserved":       {Alert: Silent},
-	"drift.file":            {Alert: Usual},
-	"drift.image":           {Alert: Usual},
-	"drift.limits":          {Alert: Usual},
-	"drift.missing":         {Alert: Usual},
-	"drift.paused":          {Alert: Usual},
-	"identity.failed":       {Alert: Usual},
-	"identity.unavailable":  {Alert: Usual},
-	"image.available":       {Alert: Usual, Repeats: true, Class: ClassNews},
-	"image.denied":          {Alert: Usual, Repeats: true},
-	"image.earlier-digest":  {Alert: Usual, Repeats: true},
-	"image.failed":          {Alert: Usual, Repeats: true},
-	"image.missing":         {Alert: Usual, Repeats: true, Fault: FaultUnknown, EndedBy: ByCommit, next: "check the name and tag"},
-	"image.pulling":         {Alert: Symptom, Repeats: true, Fault: NoFault, EndedBy: ByItself, Class: ClassWaiting},
-	"image.registry":        {Alert: Delayed, Repeats: true, Fault: FaultOutside, EndedBy: ByItself, Class: ClassResumes},
-	"image.unscanned":       {Alert: Usual, Repeats: true},
-	"image.unsigned":        {Alert: Usual, Repeats: true, Fault: FaultChange, EndedBy: ByOperator, Class: ClassRefusal, next: "sign the image"},
-	"image.unverified":      {Alert: Usual, Repeats: true},
-	"image.vulnerable":      {Alert: Urgent, Repeats: true, Fault: FaultChange, EndedBy: ByOperator, Class: ClassRefusal},
-	"job.deadline":          {Alert: Usual, Fault: FaultChange, EndedBy: ByCommit},
-	"job.failed":            {Alert: Usual, Fault: FaultChange, EndedBy: ByCommit},
-	"job.image-missing":     {Alert: Usual},
-	"job.missed":            {Alert: Usual},
-	"job.undone":            {Alert: Urgent, Fault: FaultCluster, EndedBy: ByOperator, Class: ClassFails},
-	"process.events-lost":   {Alert: Usual},
-	"process.killed":        {Alert: Usual, Fault: FaultChange, EndedBy: ByOperator, Class: ClassCrash, next: "add the program to runtime.yaml if it is intended"},
-	"process.no-service":    {Alert: Usual},
-	"process.unlisted":      {Alert: Urgent},
-	"process.unwatched":     {Alert: Usual},
-	"secret-pending":        {Alert: Usual},
-	"secret-store.expired":  {Alert: Delayed, Fault: FaultOutside, EndedBy: ByItself, Class: ClassResumes | ClassExpiry},
-	"secret-store.lease":    {Alert: Usual},
-	"secret-store.pending":  {Alert: Usual},
-	"secret-store.read":     {Alert: Usual, Class: ClassExpiry},
-	"secret-store.token":    {Alert: Usual},
-	"secret.missing":        {Alert: Usual},
-	"service.down":          {Alert: Usual},
-	"service.stopped":       {Alert: Stop},
-	"task.attempts":         {Alert: Usual, Fault: FaultChange, EndedBy: ByCommit, next: seeLogs},
-	"task.crash-loop":       {Alert: Symptom, Fault: FaultChange, EndedBy: ByCommit, Class: ClassCrash | ClassSymptom, next: seeLogs},
-	"task.create":           {Alert: Usual},
-	"task.credentials":      {Alert: Usual},
-	"task.credentials-held": {Alert: Usual, Fault: FaultUnknown, EndedBy: ByOperator},
-	"task.data-awaited":     {Alert: Usual},
-	"task.exited":           {Alert: Symptom, Fault: FaultChange, EndedBy: ByCommit, Class: ClassCrash | ClassSymptom, next: seeLogs},
-	"task.hook":             {Alert: Usual},
-	"task.init":             {Alert: Usual},
-	"task.joined-stopped":   {Alert: Usual},
-	"task.lease":            {Alert: Symptom, Fault: FaultCluster, EndedBy: ByItself, Class: ClassWaiting},
-	"task.lease-awaited":    {Alert: Symptom, Fault: FaultCluster, EndedBy: ByItself, Class: ClassNode | ClassWaiting | ClassResumes},
-	"task.leaving-awaited":  {Alert: Usual, Fault: FaultCluster, EndedBy: ByItself, Class: ClassResumes},
-	"task.lost":             {Alert: Symptom, Fault: FaultCluster, EndedBy: ByItself, Class: ClassWaiting},
-	"task.missing":          {Alert: Symptom, Fault: NoFault, EndedBy: ByItself, Class: ClassWaiting},
-	"task.node-awaited":     {Alert: Symptom, Fault: FaultCluster, EndedBy: ByOperator, Class: ClassNode | ClassWaiting | ClassResumes | ClassStanding},
-	"task.node-gone":        {Alert: Symptom, Fault: FaultCluster, EndedBy: ByItself, Class: ClassWaiting},
-	"task.one-off":          {Alert: Usual},
-	"task.oom":              {Alert: Usual, Fault: FaultChange, EndedBy: ByCommit, Class: ClassCrash, next: "raise its memory limit, or find the leak"},
-	"task.oom-kills":        {Alert: Usual, Fault: FaultChange, EndedBy: ByCommit, Class: ClassCrash, next: seeLogs},
-	"task.order":            {Alert: Usual},
-	"task.preparing":        {Alert: Symptom, Fault: NoFault, EndedBy: ByItself, Class: ClassWaiting},
-	"task.process-limit":    {Alert: Usual},
-	"task.reload":           {Alert: Usual},
-	"task.restart":          {Alert: Symptom, Fault: NoFault, EndedBy: ByItself, Class: ClassWaiting},
-	"task.shared":           {Alert: Usual},
-	"task.start":            {Alert: Usual},
-	"task.starting":         {Alert: Symptom, Fault: NoFault, EndedBy: ByItself, Class: ClassWaiting | ClassSymptom},
-	"task.stop":             {Alert: Usual},
-	"task.stopped":          {Alert: Usual, Fault: FaultChange, EndedBy: ByCommit},
-	"task.superseded":       {Alert: Usual, Fault: NoFault, EndedBy: ByItself, Class: ClassGate | ClassResumes},
-	"task.unhealthy":        {Alert: Symptom, Fault: FaultChange, EndedBy: ByCommit, Class: ClassCrash | ClassSymptom, next: seeLogs},
-	"task.unplaced":         {Alert: Symptom, Fault: FaultCluster, EndedBy: ByOperator, Class: ClassUnplaced | ClassWaiting},
-	"task.unready":          {Alert: Symptom, Fault: FaultChange, EndedBy: ByCommit, Class: ClassSymptom, next: seeLogs},
-	"template.changed":      {Alert: Usual},
-	"template.failed":       {Alert: Usual},
+	AutoscaleAsleep:            {Alert: Usual},
+	AutoscaleUnmeasured:        {Alert: Usual},
+	DockerRefused:              {Alert: Usual},
+	DockerSocketLost:           {Alert: Usual},
+	DockerUnserved:             {Alert: Silent},
+	DriftFile:                  {Alert: Usual},
+	DriftImage:                 {Alert: Usual},
+	DriftLimits:                {Alert: Usual},
+	DriftMissing:               {Alert: Usual},
+	DriftPaused:                {Alert: Usual},
+	IdentityFailed:             {Alert: Usual},
+	IdentityUnavailable:        {Alert: Usual},
+	ImageAvailable:             {Alert: Usual, Repeats: true, Class: ClassNews},
+	ImageDenied:                {Alert: Usual, Repeats: true},
+	ImageEarlierDigest:         {Alert: Usual, Repeats: true},
+	ImageFailed:                {Alert: Usual, Repeats: true},
+	ImageMissing:               {Alert: Usual, Repeats: true, Fault: FaultUnknown, EndedBy: ByCommit, next: "check the name and tag"},
+	ImagePulling:               {Alert: Symptom, Repeats: true, Fault: NoFault, EndedBy: ByItself, Class: ClassWaiting},
+	ImageRegistry:              {Alert: Delayed, Repeats: true, Fault: FaultOutside, EndedBy: ByItself, Class: ClassResumes},
+	ImageUnscanned:             {Alert: Usual, Repeats: true},
+	ImageUnsigned:              {Alert: Usual, Repeats: true, Fault: FaultChange, EndedBy: ByOperator, Class: ClassRefusal, next: "sign the image"},
+	ImageUnverified:            {Alert: Usual, Repeats: true},
+	ImageVulnerable:            {Alert: Urgent, Repeats: true, Fault: FaultChange, EndedBy: ByOperator, Class: ClassRefusal},
+	JobDeadline:                {Alert: Usual, Fault: FaultChange, EndedBy: ByCommit},
+	JobFailed:                  {Alert: Usual, Fault: FaultChange, EndedBy: ByCommit},
+	JobImageMissing:            {Alert: Usual},
+	JobMissed:                  {Alert: Usual},
+	JobUndone:                  {Alert: Urgent, Fault: FaultCluster, EndedBy: ByOperator, Class: ClassFails},
+	ProcessEventsLost:          {Alert: Usual},
+	ProcessKilled:              {Alert: Usual, Fault: FaultChange, EndedBy: ByOperator, Class: ClassCrash, next: "add the program to runtime.yaml if it is intended"},
+	ProcessNoService:           {Alert: Usual},
+	ProcessUnlisted:            {Alert: Urgent},
+	ProcessUnwatched:           {Alert: Usual},
+	manifest.RuleSecretPending: {Alert: Usual},
+	SecretStoreExpired:         {Alert: Delayed, Fault: FaultOutside, EndedBy: ByItself, Class: ClassResumes | ClassExpiry},
+	SecretStoreLease:           {Alert: Usual},
+	SecretStorePending:         {Alert: Usual},
+	SecretStoreRead:            {Alert: Usual, Class: ClassExpiry},
+	SecretStoreToken:           {Alert: Usual},
+	SecretMissing:              {Alert: Usual},
+	ServiceDown:                {Alert: Usual},
+	ServiceStopped:             {Alert: Stop},
+	TaskAttempts:               {Alert: Usual, Fault: FaultChange, EndedBy: ByCommit, next: seeLogs},
+	TaskCrashLoop:              {Alert: Symptom, Fault: FaultChange, EndedBy: ByCommit, Class: ClassCrash | ClassSymptom, next: seeLogs},
+	TaskCreate:                 {Alert: Usual},
+	TaskCredentials:            {Alert: Usual},
+	TaskCredentialsHeld:        {Alert: Usual, Fault: FaultUnknown, EndedBy: ByOperator},
+	TaskDataAwaited:            {Alert: Usual},
+	TaskExited:                 {Alert: Symptom, Fault: FaultChange, EndedBy: ByCommit, Class: ClassCrash | ClassSymptom, next: seeLogs},
+	TaskHook:                   {Alert: Usual},
+	TaskInit:                   {Alert: Usual},
+	TaskJoinedStopped:          {Alert: Usual},
+	TaskLease:                  {Alert: Symptom, Fault: FaultCluster, EndedBy: ByItself, Class: ClassWaiting},
+	TaskLeaseAwaited:           {Alert: Symptom, Fault: FaultCluster, EndedBy: ByItself, Class: ClassNode | ClassWaiting | ClassResumes},
+	TaskLeavingAwaited:         {Alert: Usual, Fault: FaultCluster, EndedBy: ByItself, Class: ClassResumes},
+	TaskLost:                   {Alert: Symptom, Fault: FaultCluster, EndedBy: ByItself, Class: ClassWaiting},
+	TaskMissing:                {Alert: Symptom, Fault: NoFault, EndedBy: ByItself, Class: ClassWaiting},
+	TaskNodeAwaited:            {Alert: Symptom, Fault: FaultCluster, EndedBy: ByOperator, Class: ClassNode | ClassWaiting | ClassResumes | ClassStanding},
+	TaskNodeGone:               {Alert: Symptom, Fault: FaultCluster, EndedBy: ByItself, Class: ClassWaiting},
+	TaskOneOff:                 {Alert: Usual},
+	TaskOOM:                    {Alert: Usual, Fault: FaultChange, EndedBy: ByCommit, Class: ClassCrash, next: "raise its memory limit, or find the leak"},
+	TaskOOMKills:               {Alert: Usual, Fault: FaultChange, EndedBy: ByCommit, Class: ClassCrash, next: seeLogs},
+	TaskOrder:                  {Alert: Usual},
+	TaskPreparing:              {Alert: Symptom, Fault: NoFault, EndedBy: ByItself, Class: ClassWaiting},
+	TaskProcessLimit:           {Alert: Usual},
+	TaskReload:                 {Alert: Usual},
+	TaskRestart:                {Alert: Symptom, Fault: NoFault, EndedBy: ByItself, Class: ClassWaiting},
+	TaskShared:                 {Alert: Usual},
+	TaskStart:                  {Alert: Usual},
+	TaskStarting:               {Alert: Symptom, Fault: NoFault, EndedBy: ByItself, Class: ClassWaiting | ClassSymptom},
+	TaskStop:                   {Alert: Usual},
+	TaskStopped:                {Alert: Usual, Fault: FaultChange, EndedBy: ByCommit},
+	TaskSuperseded:             {Alert: Usual, Fault: NoFault, EndedBy: ByItself, Class: ClassGate | ClassResumes},
+	TaskUnhealthy:              {Alert: Symptom, Fault: FaultChange, EndedBy: ByCommit, Class: ClassCrash | ClassSymptom, next: seeLogs},
+	TaskUnplaced:               {Alert: Symptom, Fault: FaultCluster, EndedBy: ByOperator, Class: ClassUnplaced | ClassWaiting},
+	TaskUnready:                {Alert: Symptom, Fault: FaultChange, EndedBy: ByCommit, Class: ClassSymptom, next: seeLogs},
+	TemplateChanged:            {Alert: Usual},
+	TemplateFailed:             {Alert: Usual},
 }

@@ -204,21 +204,7 @@ type Output struct {
 
 // Reasons that nodes give.
 const (
-	ReasonExit      = "task.exited"
-	ReasonOOM       = "task.oom"
-	ReasonKilled    = "process.killed"
-	ReasonUnhealthy = "task.unhealthy"
-	ReasonStarting  = "task.starting"
-	ReasonUnready   = state.ReasonUnready
-	ReasonInit      = "task.init"
-	ReasonOrder     = state.ReasonOrder
-	ReasonAttempts  = "task.attempts"
-	ReasonLost      = state.ReasonLost
 	ReasonRecovered = "task.recovered"
-	ReasonCrashLoop = "task.crash-loop"
-	ReasonLease     = "task.lease"
-	// ReasonJoinedStopped is given by a task that runs without a joined service, because an operator stopped it.
-	ReasonJoinedStopped = "task.joined-stopped"
 )
 
 // ReasonBackoff is never reported.

@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/datadriven"
 
 	"github.com/gitopsd/gitopsd/fixtures/scenario"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -101,7 +102,7 @@ func (h *host) run(t *testing.T, d *datadriven.TestData) string {
 		for _, a := range d.CmdArgs {
 			words = append(words, a.Key)
 		}
-		h.a.Gate = state.Reason{ID: converge.ReasonDependency, Message: strings.Join(words, " ")}
+		h.a.Gate = state.Reason{ID: catalog.DependsOnWaiting, Message: strings.Join(words, " ")}
 	case "migrates":
 		migrates := arg() == "yes"
 		h.a.MayMigrate = func() bool { return migrates }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -83,7 +84,7 @@ func (p *taskPlanner) describeRenewals(rep *state.Report, c *Container) string {
 	case p.a.Spec.IsPod() && last.Why != "" && min(c.Renewals, rep.Failures) >= CrashLoopFailures:
 		hold = crashLoopHold(last.Lasted)
 		problem += ", last because it " + last.Why
-	case p.a.Spec.IsPod() && !isKnown && c.Renewals >= CrashLoopFailures && p.a.Last.Reason.ID == ReasonCrashLoop:
+	case p.a.Spec.IsPod() && !isKnown && c.Renewals >= CrashLoopFailures && p.a.Last.Reason.ID == catalog.TaskCrashLoop:
 		hold = StreakEnds // the agent has restarted
 	case c.Renewals <= CrashLoopFailures:
 		return ""
@@ -99,14 +100,14 @@ func (p *taskPlanner) describeRenewals(rep *state.Report, c *Container) string {
 // reportCrashLoop adds a reason to the report of a ready task that is likely to crash again.
 func (p *taskPlanner) reportCrashLoop(rep *state.Report) {
 	main := p.container(p.a.Spec.Main().Name)
-	wasKilled := slices.Contains([]string{ReasonOOM, ReasonUnhealthy, ReasonKilled}, rep.Ended.ID)
-	crashed := wasKilled || rep.Ended.ID == ReasonExit && rep.ExitCode != 0
+	wasKilled := slices.Contains([]string{catalog.TaskOOM, catalog.TaskUnhealthy, catalog.ProcessKilled}, rep.Ended.ID)
+	crashed := wasKilled || rep.Ended.ID == catalog.TaskExited && rep.ExitCode != 0
 	if !crashed || !rep.Ready() || main == nil || p.a.Spec.Job() || p.isInFuture(main.Started) ||
 		min(main.Streak, rep.Failures) < CrashLoopFailures {
 		return
 	}
 	hold, message := crashLoopHold(p.mem.Lasted), ""
-	if last := p.a.Last; last.Attempt == rep.Attempt && last.Reason.ID == ReasonCrashLoop {
+	if last := p.a.Last; last.Attempt == rep.Attempt && last.Reason.ID == catalog.TaskCrashLoop {
 		message = last.Reason.Message
 		if p.mem.Lasted == 0 && len(p.mem.Ends) == 0 { // the agent has restarted
 			hold = StreakEnds
@@ -123,6 +124,6 @@ func (p *taskPlanner) reportCrashLoop(rep *state.Report) {
 		}
 		message = fmt.Sprintf("restarted %s%s, last because it %s", state.Count(main.Streak, "time"), period, rep.Ended.Message)
 	}
-	rep.Reason = state.Reason{ID: ReasonCrashLoop, Message: message, Next: rep.Ended.Next}
+	rep.Reason = state.Reason{ID: catalog.TaskCrashLoop, Message: message, Next: rep.Ended.Next}
 	p.out.wake(until)
 }

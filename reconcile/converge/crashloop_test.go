@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -12,7 +13,7 @@ func TestCrashLoopRecoversOnlyWhenItEnds(t *testing.T) {
 	down := state.Report{Phase: state.PhaseCreated, Attempt: 3}
 	stable := state.Report{Phase: state.PhaseRunning, Health: state.HealthHealthy, Attempt: 3}
 	looping := stable
-	looping.Reason.ID = converge.ReasonCrashLoop
+	looping.Reason.ID = catalog.TaskCrashLoop
 	if events := converge.Events(state.Task{}, down, looping); len(events) > 0 {
 		t.Errorf("a start between two crashes: %+v", events)
 	}

@@ -34,7 +34,7 @@ func (g *Gates) Set(v *state.View, assigned []Assignment, report reportFunc, now
 	for i := range assigned {
 		a := &assigned[i]
 		a.Gate = Gate(v, a.Task, &a.Spec, report)
-		if a.Gate.ID != "" && a.Gate.ID != ReasonSuperseded && mayStartEarly(v, a) {
+		if a.Gate.ID != "" && a.Gate.ID != catalog.TaskSuperseded && mayStartEarly(v, a) {
 			a.Gate = p.gateOfDeployed(a)
 		}
 	}
@@ -147,7 +147,7 @@ func addsNetAdmin(spec *manifest.Service) bool {
 // isDataInFlux reports whether a dependency is held for a restore, a move or a failover.
 func isDataInFlux(v *state.View, c condition) bool {
 	return slices.ContainsFunc(lookup.Holds(v, c.stack, c.Service), func(h state.Hold) bool {
-		return h.Reason.ID != state.ReasonStopped && h.Reason.ID != ReasonOneOff && h.Backup == ""
+		return h.Reason.ID != catalog.ServiceStopped && h.Reason.ID != catalog.TaskOneOff && h.Backup == ""
 	})
 }
 
@@ -155,7 +155,7 @@ func isDataInFlux(v *state.View, c condition) bool {
 // and its data.
 func (p *gatePass) isStarting(c condition, node string) bool {
 	key := state.ServiceKey(c.stack, c.Service)
-	isStop := func(h state.Hold) bool { return h.Reason.ID == state.ReasonStopped }
+	isStop := func(h state.Hold) bool { return h.Reason.ID == catalog.ServiceStopped }
 	if !p.v.Services.Has(key) || slices.ContainsFunc(lookup.Holds(p.v, c.stack, c.Service), isStop) {
 		return false
 	}
@@ -170,7 +170,7 @@ func (p *gatePass) isStarting(c condition, node string) bool {
 		n, _ := p.v.Nodes.Get(e.Value.Node)
 		isLost := n.Value.Gone != nil && e.Value.Node != node
 		hasFailed := r.Phase == state.PhaseFailed || slices.Contains(svc.Failed, id)
-		isRefused := r.Reason.Is(catalog.ClassRefusal) || r.Reason.ID == state.ReasonDataMissing || r.Reason.ID == state.ReasonStopped
+		isRefused := r.Reason.Is(catalog.ClassRefusal) || r.Reason.ID == catalog.VolumeDataMissing || r.Reason.ID == catalog.ServiceStopped
 		if !isLost && !hasFailed && !isRefused {
 			return true
 		}

@@ -24,15 +24,6 @@ const (
 	DriftStranger = "stranger"
 )
 
-// Reasons that drift gives, by its first kind.
-const (
-	ReasonDriftMissing = "drift.missing"
-	ReasonDriftPaused  = "drift.paused"
-	ReasonDriftLimits  = "drift.limits"
-	ReasonDriftImage   = "drift.image"
-	ReasonDriftFile    = "drift.file"
-)
-
 // findDrift compares the containers with their spec. A pause is listed first, because nothing else can
 // be changed on a frozen container. specChanged reports that a commit changed the limits, which must
 // be applied even if drift is ignored.

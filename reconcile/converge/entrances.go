@@ -6,13 +6,11 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
-
-// ReasonMemoryKills is given for a running task in which the kernel has killed processes for lack of memory.
-const ReasonMemoryKills = "task.oom-kills"
 
 // maxCheckedPorts limits the published ports of a service whose sockets are reported.
 const maxCheckedPorts = 256
@@ -96,7 +94,7 @@ func MemoryKillsReason(spec *manifest.Service, r *state.Report) state.Reason {
 	if bytes := spec.Main().Resources.Memory; bytes > 0 && len(spec.Containers) == 1 {
 		limit = fmt.Sprintf(" (limit %s)", bytes)
 	}
-	why := plan.Reasonf(ReasonMemoryKills, "%s killed for lack of memory%s", killed, limit).Advise("raise the memory limit")
+	why := plan.Reasonf(catalog.TaskOOMKills, "%s killed for lack of memory%s", killed, limit).Advise("raise the memory limit")
 	why.Cause.Summary = "out of memory"
 	return why
 }

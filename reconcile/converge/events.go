@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -21,7 +22,7 @@ const (
 
 // Events returns the events between two consecutive reports of a task.
 func Events(t state.Task, old, now state.Report) []state.Event {
-	if IsOneOff(&t) && now.Ended.ID != ReasonLost { // its client or console reports the result
+	if IsOneOff(&t) && now.Ended.ID != catalog.TaskLost { // its client or console reports the result
 		return nil
 	}
 	var out []state.Event
@@ -42,8 +43,8 @@ func Events(t state.Task, old, now state.Report) []state.Event {
 	}
 	becameReady := now.Running() && now.Ready() && !old.Ready()
 	hadFailed := now.Attempt > 1 || old.Health == state.HealthUnhealthy
-	isLooping := now.Reason.ID == ReasonCrashLoop
-	leftLoop := old.Reason.ID == ReasonCrashLoop && now.Running() && now.Ready()
+	isLooping := now.Reason.ID == catalog.TaskCrashLoop
+	leftLoop := old.Reason.ID == catalog.TaskCrashLoop && now.Running() && now.Ready()
 	if !isLooping && (leftLoop || becameReady && hadFailed && old.Health != state.HealthUnready) {
 		why := state.Reason{ID: ReasonRecovered, Message: "healthy again"}
 		if old.Health != state.HealthUnhealthy { // a retried job may still fail
@@ -79,16 +80,16 @@ func Events(t state.Task, old, now state.Report) []state.Event {
 
 // DriftReason summarizes a non-empty list of drift as a reason.
 func DriftReason(drift []state.Drift) state.Reason {
-	id := ReasonDriftMissing
+	id := catalog.DriftMissing
 	switch drift[0].Kind {
 	case DriftPaused:
-		id = ReasonDriftPaused
+		id = catalog.DriftPaused
 	case DriftLimits:
-		id = ReasonDriftLimits
+		id = catalog.DriftLimits
 	case DriftImage:
-		id = ReasonDriftImage
+		id = catalog.DriftImage
 	case DriftFile:
-		id = ReasonDriftFile
+		id = catalog.DriftFile
 	}
 	return state.Reason{ID: id, Message: describe(drift)}
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -31,10 +32,10 @@ func TestFinishedRunSurvivesAgentRestart(t *testing.T) {
 		last        state.Report
 		isRestarted bool
 	}{
-		"exited":          {container: second, last: failed(2, converge.ReasonExit)},
+		"exited":          {container: second, last: failed(2, catalog.TaskExited)},
 		"could not start": {container: converge.Container{Phase: converge.Created, Attempt: 1}, last: failed(1, "task.start")},
-		"out of attempts": {restart: retries(1), container: second, last: failed(2, converge.ReasonAttempts)},
-		"more attempts":   {restart: retries(2), container: second, last: failed(2, converge.ReasonAttempts), isRestarted: true},
+		"out of attempts": {restart: retries(1), container: second, last: failed(2, catalog.TaskAttempts)},
+		"more attempts":   {restart: retries(2), container: second, last: failed(2, catalog.TaskAttempts), isRestarted: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			const id = "shop/job.1.1"

@@ -11,14 +11,6 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// Reasons why a task cannot start yet. ReasonDependedOn means that waiting will not help: the
-// dependency stalled, failed or is blocked.
-const (
-	ReasonDependency = "depends_on.waiting"
-	ReasonDependedOn = "depends_on.failed"
-	ReasonStackOrder = "stack.order"
-)
-
 // reportFunc returns the current report of a task.
 type reportFunc = func(state.Task) state.Report
 
@@ -27,13 +19,13 @@ func Gated(why state.Reason) bool { return why.Is(catalog.ClassGate) }
 
 // OfStack reports whether a reason produced by [Gate] is about another stack.
 func OfStack(why state.Reason) bool {
-	return why.ID == ReasonStackOrder || why.ID == ReasonDependedOn && why.IsOfOtherStack()
+	return why.ID == catalog.StackOrder || why.ID == catalog.DependsOnFailed && why.IsOfOtherStack()
 }
 
 // dependencyFailed passes the problem of a dependency on, with its cause.
 func dependencyFailed(code state.CauseCode, dependency string, problem state.Reason) state.Reason {
 	why := problem.Restate("%s, which it depends on, %s", dependency, problem.Message)
-	why.ID, why.Cause.Code = ReasonDependedOn, code
+	why.ID, why.Cause.Code = catalog.DependsOnFailed, code
 	return why
 }
 
@@ -69,7 +61,7 @@ func GateInStack(v *state.View, t state.Task, spec *manifest.Service, report rep
 
 // isDeployed reports whether a task has its service's stable spec, or one that has been ready in its slot.
 func isDeployed(v *state.View, t *state.Task) bool {
-	return !t.Done.IsZero() || t.Why.ID == ReasonRotated || t.Spec != "" && t.Spec == lookup.Service(v, t.Key()).Stable
+	return !t.Done.IsZero() || t.Why.ID == catalog.TaskCredentials || t.Spec != "" && t.Spec == lookup.Service(v, t.Key()).Stable
 }
 
 // awaitedStacks returns the stacks that one depends on, without the earlier waves on nodes that are away.
@@ -86,9 +78,9 @@ func gateOfStacks(v *state.View, t state.Task, report reportFunc) state.Reason {
 	for _, other := range awaitedStacks(v, t.Stack) {
 		o, ok := v.Stacks.Get(other)
 		if !ok {
-			return plan.Reasonf(ReasonStackOrder, "waits for stack %s, which does not exist", other)
+			return plan.Reasonf(catalog.StackOrder, "waits for stack %s, which does not exist", other)
 		}
-		r := plan.Reasonf(ReasonStackOrder, "waits for stack %s to be deployed", other)
+		r := plan.Reasonf(catalog.StackOrder, "waits for stack %s to be deployed", other)
 		if o.Value.Stable != nil {
 			r = waitsForStack(v, other, o.Value.Stable.Release, t.Node, report)
 		} else if ties := o.Value.Ties; ties != nil && ties.IsReady && o.Value.Applied != nil { // it may wait for this one
@@ -127,7 +119,7 @@ func waitsForStack(v *state.View, stack, release, node string, report reportFunc
 }
 
 func waitsForServiceOf(stack, service string) state.Reason {
-	return plan.Reasonf(ReasonStackOrder, "waits for stack %s: %s is not ready yet", stack, service)
+	return plan.Reasonf(catalog.StackOrder, "waits for stack %s: %s is not ready yet", stack, service)
 }
 
 // dependenciesOn returns what it means to depend on a whole release. A failure hook is not part of its health.
@@ -204,5 +196,5 @@ func waitsFor(v *state.View, stack string, dep manifest.Dependency, node string,
 	case step == state.StepDone && failed.ID != "":
 		return dependencyFailed(state.CauseOwnStack, dep.Service, failed.Restate("failed: %s", failed.Message))
 	}
-	return plan.Reasonf(ReasonDependency, "waits for %s (%s)", dep.Service, dep.Condition)
+	return plan.Reasonf(catalog.DependsOnWaiting, "waits for %s (%s)", dep.Service, dep.Condition)
 }

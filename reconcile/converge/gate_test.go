@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -23,27 +24,27 @@ func TestGate(t *testing.T) {
 	}{
 		{name: "healthy", task: state.Report{Phase: state.PhaseRunning, Health: state.HealthHealthy}},
 		{name: "starting", db: state.Service{Step: state.StepUpdating}, task: state.Report{Phase: state.PhaseRunning, Health: state.HealthStarting},
-			want: state.Reason{ID: converge.ReasonDependency, Message: "waits for db (service_healthy)"}},
+			want: state.Reason{ID: catalog.DependsOnWaiting, Message: "waits for db (service_healthy)"}},
 		{name: "failed, and may be replaced yet", db: state.Service{Step: state.StepUpdating}, task: state.Report{Phase: state.PhaseFailed, Reason: why},
-			want: state.Reason{ID: converge.ReasonDependency, Message: "waits for db (service_healthy)"}},
+			want: state.Reason{ID: catalog.DependsOnWaiting, Message: "waits for db (service_healthy)"}},
 		{name: "failed for good", task: state.Report{Phase: state.PhaseFailed, Reason: why},
-			want: state.Reason{ID: converge.ReasonDependedOn, Message: "db, which it depends on, failed: exited with code 1"}},
+			want: state.Reason{ID: catalog.DependsOnFailed, Message: "db, which it depends on, failed: exited with code 1"}},
 		{name: "stalled", db: state.Service{Step: state.StepPaused, Reason: why}, task: state.Report{Phase: state.PhaseWaiting},
-			want: state.Reason{ID: converge.ReasonDependedOn, Message: "db, which it depends on, stalled: exited with code 1"}},
+			want: state.Reason{ID: catalog.DependsOnFailed, Message: "db, which it depends on, stalled: exited with code 1"}},
 		{name: "stalled, but one task of it is healthy", db: state.Service{Step: state.StepPaused, Reason: why}, task: state.Report{Phase: state.PhaseRunning, Health: state.HealthHealthy}},
-		{name: "not there", gone: true, want: state.Reason{ID: converge.ReasonDependedOn, Message: "db, which it depends on, does not exist"}},
+		{name: "not there", gone: true, want: state.Reason{ID: catalog.DependsOnFailed, Message: "db, which it depends on, does not exist"}},
 		{name: "without replicas", db: state.Service{Target: "none"}, task: state.Report{Phase: state.PhaseGone}},
 		{name: "a job whose tasks went with their node", idle: true, db: state.Service{Target: "job"}},
-		{name: "no job, and its task is to be made yet", idle: true, want: state.Reason{ID: converge.ReasonDependency, Message: "waits for db (service_healthy)"}},
+		{name: "no job, and its task is to be made yet", idle: true, want: state.Reason{ID: catalog.DependsOnWaiting, Message: "waits for db (service_healthy)"}},
 		{name: "stack in progress", task: state.Report{Phase: state.PhaseComplete}, ops: state.Stack{Source: "fleet", Applied: &state.Applied{}},
-			want: state.Reason{ID: converge.ReasonStackOrder, Message: "waits for stack ops to be deployed"}},
+			want: state.Reason{ID: catalog.StackOrder, Message: "waits for stack ops to be deployed"}},
 		{name: "stack whose hook failed that runs after a failure", task: state.Report{Phase: state.PhaseComplete}, ops: state.Stack{Source: "fleet", Stable: &state.Applied{Release: "r2"}}},
 		{name: "stack stalled", task: state.Report{Phase: state.PhaseComplete},
 			ops:  state.Stack{Source: "fleet", Applied: &state.Applied{}, Outcome: state.Outcome{Kind: state.Stalled, Reason: why}},
-			want: state.Reason{ID: converge.ReasonDependedOn, Message: "stack ops, which it depends on, stalled: exited with code 1"}},
+			want: state.Reason{ID: catalog.DependsOnFailed, Message: "stack ops, which it depends on, stalled: exited with code 1"}},
 		{name: "stack blocked", task: state.Report{Phase: state.PhaseComplete},
 			ops:  state.Stack{Source: "fleet", Wanted: state.Wanted{Decision: state.DecisionBlocked, Reasons: []state.Reason{{ID: "policy.denied", Message: "privileged is denied"}}}},
-			want: state.Reason{ID: converge.ReasonDependedOn, Message: "stack ops, which it depends on, is blocked: privileged is denied"}},
+			want: state.Reason{ID: catalog.DependsOnFailed, Message: "stack ops, which it depends on, is blocked: privileged is denied"}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			release := state.Release{Stack: manifest.Stack{Name: "shop"}}

@@ -1,6 +1,7 @@
 package converge
 
 import (
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -8,7 +9,7 @@ import (
 
 // This file ends an attempt because root has stopped or restarted its service on the node. That is no failure.
 
-var interruptedReason = state.Reason{ID: "task.restart", Message: "was stopped by a command on its node"}
+var interruptedReason = state.Reason{ID: catalog.TaskRestart, Message: "was stopped by a command on its node"}
 
 // StopLocally ends the task's attempt, and keeps the next one from starting. A job that has finished stays as it is.
 func (a *Assignment) StopLocally(m *Memory, containers []Container, stop state.LocalStop) {

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/compat/sentence"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
@@ -170,16 +171,16 @@ func (p *taskPlanner) planJoined(rep *state.Report) {
 	}
 	switch {
 	case p.a.Spec.IsPod() && len(failures) > 0 && (isPodDown || rep.Reason.ID == ""):
-		rep.Reason = state.Reason{ID: ReasonCrashLoop, Message: "has a failing container: " + strings.Join(failures, ", and ")}
+		rep.Reason = state.Reason{ID: catalog.TaskCrashLoop, Message: "has a failing container: " + strings.Join(failures, ", and ")}
 		rep.Reason.Cause.Code = podCause
 		rep.Reason.Next = next
 	case rep.Reason.ID != "" || !rep.Ready():
 	case len(failures) > 0:
-		rep.Reason = state.Reason{ID: ReasonCrashLoop, Message: sentence.JoinedFailure + strings.Join(failures, ", and ")}
+		rep.Reason = state.Reason{ID: catalog.TaskCrashLoop, Message: sentence.JoinedFailure + strings.Join(failures, ", and ")}
 		rep.Reason.Cause.Code = state.CauseJoined
 		rep.Reason.Next = next
 	case len(stopped) > 0:
-		rep.Reason, rep.Stopped = state.Reason{ID: ReasonJoinedStopped, Message: strings.Join(stops, "; ")}, stopped
+		rep.Reason, rep.Stopped = state.Reason{ID: catalog.TaskJoinedStopped, Message: strings.Join(stops, "; ")}, stopped
 	}
 }
 
@@ -214,7 +215,7 @@ func (p *taskPlanner) renewUnhealthy(rep *state.Report, c *Container) {
 // OwesStopReport reports whether a task's report would say that a joined service is stopped, but does not yet. The
 // report of a task that is not ready, or has another problem, never says so.
 func OwesStopReport(rep state.Report, joined string) bool {
-	if rep.Reason.ID == ReasonJoinedStopped {
+	if rep.Reason.ID == catalog.TaskJoinedStopped {
 		return !rep.HasStopped(joined)
 	}
 	return rep.Ready() && rep.Reason.ID == ""
@@ -269,13 +270,13 @@ func (p *taskPlanner) planJoinedExit(rep *state.Report, c *Container, policy *ma
 	case !isFailure && policy.Condition != manifest.RestartAny:
 		return state.Reason{}
 	case policy.Condition == manifest.RestartNever || policy.MaxAttempts > 0 && renewals > policy.MaxAttempts:
-		return plan.Reasonf(ReasonExit, "%s and is not restarted", problem).
+		return plan.Reasonf(catalog.TaskExited, "%s and is not restarted", problem).
 			Advise("run `gitopsctl restart %s/%s`", p.a.Stack, c.Name)
 	}
 	wait := p.restartDelay(c.ID, cmp.Or(policy.Delay, manifest.DefaultDelay), renewals-1, p.countShortRuns(c))
 	if at := c.Exited.Add(wait); p.in.Now.Before(at) && !p.isInFuture(c.Exited) && wait > 0 {
 		p.out.wake(at)
-		why := plan.Reasonf(ReasonExit, "%s; restart %d is delayed by %s", problem, renewals, wait.Round(time.Second/10))
+		why := plan.Reasonf(catalog.TaskExited, "%s; restart %d is delayed by %s", problem, renewals, wait.Round(time.Second/10))
 		why.Cause.Code = state.CauseBackoff
 		return why
 	}
@@ -286,7 +287,7 @@ func (p *taskPlanner) planJoinedExit(rep *state.Report, c *Container, policy *ma
 	if p.renew(rep, c, renewals, failure); !isFailure && renewals == 1 {
 		return state.Reason{}
 	}
-	return plan.Reasonf(ReasonExit, "%s", problem)
+	return plan.Reasonf(catalog.TaskExited, "%s", problem)
 }
 
 // countShortRuns returns [Renewal.shortRuns] for a container that is about to be renewed.

@@ -3,6 +3,7 @@ package converge_test
 import (
 	"testing"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -17,10 +18,10 @@ func TestOwesStopReport(t *testing.T) {
 		owes   bool
 	}{
 		"nothing reported": {ready("", ""), true},
-		"another stopped":  {ready(converge.ReasonJoinedStopped, "webapp was stopped by me"), true},
-		"stopped":          {ready(converge.ReasonJoinedStopped, "app was stopped by me"), false},
-		"stopped second":   {ready(converge.ReasonJoinedStopped, "db was stopped; app was stopped"), false},
-		"another fails":    {ready(converge.ReasonCrashLoop, "db exited with code 1"), false},
+		"another stopped":  {ready(catalog.TaskJoinedStopped, "webapp was stopped by me"), true},
+		"stopped":          {ready(catalog.TaskJoinedStopped, "app was stopped by me"), false},
+		"stopped second":   {ready(catalog.TaskJoinedStopped, "db was stopped; app was stopped"), false},
+		"another fails":    {ready(catalog.TaskCrashLoop, "db exited with code 1"), false},
 		"not ready":        {state.Report{Phase: state.PhaseRunning, Health: state.HealthUnhealthy}, false},
 	} {
 		if got := converge.OwesStopReport(c.report, "app"); got != c.owes {

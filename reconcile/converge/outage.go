@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -19,9 +20,9 @@ func (p *taskPlanner) trackOutage(rep *state.Report) state.Outage {
 	lacksJoined := rep.Reason.IsOfJoined() && !p.a.Spec.IsPod() // a pod is not ready then
 	serves := rep.Ready() && !lacksJoined
 	hasFailed := p.a.Last.Ready() || lacksJoined || rep.Failures > 0 || rep.Retry
-	isRelapse := p.a.Last.Reason.ID == ReasonCrashLoop || now-o.EndedUnix < int64(sameOutage.Seconds())
+	isRelapse := p.a.Last.Reason.ID == catalog.TaskCrashLoop || now-o.EndedUnix < int64(sameOutage.Seconds())
 	isRelapse = isRelapse && !o.Routine
-	isStarting := rep.Reason.ID == "" || rep.Reason.ID == ReasonStarting
+	isStarting := rep.Reason.ID == "" || rep.Reason.ID == catalog.TaskStarting
 	switch isOpen := o.BeganUnix != 0 && o.EndedUnix == 0; {
 	case p.a.Spec.Job(), p.a.Desired == state.DesiredStop:
 	case isOpen && serves:
@@ -50,5 +51,5 @@ func (p *taskPlanner) beginOutage(rep *state.Report) state.Outage {
 
 // hasDoneItsWork reports whether a task restarts after a useful run without a failure, like a worker with a time limit.
 func (p *taskPlanner) hasDoneItsWork(rep *state.Report) bool {
-	return rep.Retry && rep.Reason.ID == ReasonExit && rep.ExitCode == 0 && p.firstExited().hadUsefulRun()
+	return rep.Retry && rep.Reason.ID == catalog.TaskExited && rep.ExitCode == 0 && p.firstExited().hadUsefulRun()
 }

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -12,7 +13,7 @@ import (
 func TestOutageSpansItsStreak(t *testing.T) {
 	up := state.Report{Phase: state.PhaseRunning, Health: state.HealthHealthy}
 	looping := up
-	looping.Reason.ID = ReasonCrashLoop
+	looping.Reason.ID = catalog.TaskCrashLoop
 	joined := looping
 	joined.Reason.Cause.Code = state.CauseJoined
 	down := state.Report{Phase: state.PhaseWaiting, Failures: 1}
@@ -56,7 +57,7 @@ func TestOutageBeginsWithAnExitThatTheAgentHasMissed(t *testing.T) {
 func TestRecoveryIsDatedWhenTheTaskRanAgain(t *testing.T) {
 	stable := state.Report{Phase: state.PhaseRunning, Health: state.HealthHealthy, Outage: state.Outage{BeganUnix: 100, EndedUnix: 378}}
 	looping := stable
-	looping.Reason.ID = ReasonCrashLoop
+	looping.Reason.ID = catalog.TaskCrashLoop
 	events := Events(state.Task{}, looping, stable)
 	if len(events) != 1 || events[0].Occurred.Unix() != 378 || !strings.Contains(events[0].Reason.Message, "4m38s") {
 		t.Errorf("got %+v", events)
@@ -75,7 +76,7 @@ func TestCleanExitAfterAUsefulRunIsRoutine(t *testing.T) {
 		if rep.Outage.Routine != c.isRoutine {
 			t.Errorf("%+v: got %+v", c, rep)
 		}
-		for reason, stays := range map[string]bool{ReasonStarting: c.isRoutine, ReasonUnhealthy: false} {
+		for reason, stays := range map[string]bool{catalog.TaskStarting: c.isRoutine, catalog.TaskUnhealthy: false} {
 			p := taskPlanner{in: &Input{}, a: &Assignment{Last: rep}}
 			if got := p.trackOutage(&state.Report{Reason: state.Reason{ID: reason}}); got.Routine != stays {
 				t.Errorf("%+v, then %s: got %+v", c, reason, got)

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -16,7 +17,7 @@ func (p *taskPlanner) planRestart(rep state.Report) state.Report {
 	c := p.firstExited()
 	if slices.ContainsFunc(p.cur, func(c Container) bool { return c.Fenced }) { // not counted as a failure
 		rep.Phase, rep.Retry = state.PhaseWaiting, true
-		rep.Reason = plan.Reasonf(ReasonLease, "was killed when its exclusive lease expired: "+
+		rep.Reason = plan.Reasonf(catalog.TaskLease, "was killed when its exclusive lease expired: "+
 			"the leader was unreachable or moved the task")
 		rep.Ended = rep.Reason
 		return p.planCreate(rep, c.Attempt+1, c.Streak, c.Failures)
@@ -61,7 +62,7 @@ func (p *taskPlanner) planRestart(rep state.Report) state.Report {
 			}
 			limit = fmt.Sprintf("failed %d times (default: %d retries%s)", of+1, of, hint)
 		}
-		rep.Reason = state.Reason{ID: ReasonAttempts}.Quote(rep.Reason)
+		rep.Reason = state.Reason{ID: catalog.TaskAttempts}.Quote(rep.Reason)
 		rep.Reason.Message += "; " + limit
 		p.stopRemaining()
 		return rep
@@ -146,7 +147,7 @@ func hashChecks(spec *manifest.Service) string {
 // does.
 func (p *taskPlanner) wasKilled(attempt int) bool {
 	last := &p.a.Last
-	reported := last.Attempt == attempt && last.Reason.ID == ReasonUnhealthy && p.a.RestartsUnhealthy()
+	reported := last.Attempt == attempt && last.Reason.ID == catalog.TaskUnhealthy && p.a.RestartsUnhealthy()
 	return attempt > 0 && (p.mem.Killed == attempt || reported)
 }
 
@@ -187,21 +188,21 @@ func (p *taskPlanner) exitReason(c Container, killed bool) state.Reason {
 		which = " in its container " + c.Name
 	}
 	switch t := p.mem.Trouble; {
-	case t != nil && t.Reason.ID == state.ReasonHook:
-		return plan.Reasonf(state.ReasonHook, "was killed%s, because its %s", which, t.Reason.Message)
+	case t != nil && t.Reason.ID == catalog.TaskHook:
+		return plan.Reasonf(catalog.TaskHook, "was killed%s, because its %s", which, t.Reason.Message)
 	case c.KilledFor != "":
-		return plan.Reasonf(ReasonKilled, "was killed by a runtime rule for running %s%s", c.KilledFor, which)
+		return plan.Reasonf(catalog.ProcessKilled, "was killed by a runtime rule for running %s%s", c.KilledFor, which)
 	case c.OOM:
 		if spec := p.a.Spec.Container(c.Name); spec != nil && spec.Resources.Memory > 0 {
 			which += fmt.Sprintf(" (limit %s)", spec.Resources.Memory)
 		}
-		return plan.Reasonf(ReasonOOM, "ran out of memory%s", which)
+		return plan.Reasonf(catalog.TaskOOM, "ran out of memory%s", which)
 	case killed:
-		why := plan.Reasonf(ReasonUnhealthy, "was stopped for failing its health check%s", p.mem.checkDetail())
+		why := plan.Reasonf(catalog.TaskUnhealthy, "was stopped for failing its health check%s", p.mem.checkDetail())
 		if _, neverPassed := p.mem.checkError(""); neverPassed {
 			return why.Advise(neverPassedAdvice)
 		}
 		return why
 	}
-	return plan.Reasonf(ReasonExit, "exited with code %d%s", c.ExitCode, which)
+	return plan.Reasonf(catalog.TaskExited, "exited with code %d%s", c.ExitCode, which)
 }

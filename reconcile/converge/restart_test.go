@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -39,7 +40,7 @@ func TestReportHasTheNextAttempt(t *testing.T) {
 }
 
 func TestExitNamesTheHookThatCausedIt(t *testing.T) {
-	mem := Memory{Trouble: &Trouble{Reason: state.Reason{ID: state.ReasonHook, Message: "post_start hook 1 exited with 5"}}}
+	mem := Memory{Trouble: &Trouble{Reason: state.Reason{ID: catalog.TaskHook, Message: "post_start hook 1 exited with 5"}}}
 	if _, rep := afterExit(mem, crashed("web", time.Second)); rep.Ended.Message != "was killed, because its post_start hook 1 exited with 5" {
 		t.Errorf("got %+v", rep.Ended)
 	}

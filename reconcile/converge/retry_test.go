@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -11,7 +12,7 @@ import (
 func TestRetryKeepsReportingItsError(t *testing.T) {
 	spec := manifest.Service{Name: "db", Containers: []manifest.Container{{Name: "db"}}}
 	spec.Restart.Condition = manifest.RestartAny
-	missing := state.Reason{ID: state.ReasonDataMissing, Message: "the data is missing"}
+	missing := state.Reason{ID: catalog.VolumeDataMissing, Message: "the data is missing"}
 	for name, c := range map[string]struct {
 		container Container
 		memory    Memory

@@ -3,6 +3,7 @@ package converge
 import (
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/compat/sentence"
 	"github.com/gitopsd/gitopsd/reconcile/internal/imagecheck"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
@@ -37,14 +38,7 @@ func (m *Memory) checkDetail() string {
 
 const neverPassedAdvice = "fix the check, or raise start_period and progressDeadline"
 
-// Reasons of templates and reloads.
-const (
-	ReasonReload          = "task.reload"
-	ReasonTemplate        = "template.failed"
-	ReasonTemplateChanged = "template.changed"
-)
-
-var staleReason = state.Reason{ID: ReasonTemplateChanged, Message: "was stopped because the output of a template changed"}
+var staleReason = state.Reason{ID: catalog.TemplateChanged, Message: "was stopped because the output of a template changed"}
 
 // planRunning handles an attempt whose containers are all running.
 func (p *taskPlanner) planRunning(rep state.Report) state.Report {
@@ -53,10 +47,10 @@ func (p *taskPlanner) planRunning(rep state.Report) state.Report {
 		rep.Health = state.HealthStarting
 	}
 	if rep.Health == state.HealthStarting && p.mem.Why != "" {
-		rep.Reason = plan.Reasonf(ReasonStarting, "is still starting: %s", p.mem.Why)
+		rep.Reason = plan.Reasonf(catalog.TaskStarting, "is still starting: %s", p.mem.Why)
 		if cause, never := p.mem.checkError(""); never {
 			rep.Reason = rep.Reason.Restate("has never passed its health check: %s", cause).Advise("%s", p.adviseOnNeverPassed())
-			if rep.Ended.ID == ReasonUnhealthy { // an earlier attempt may have passed it for a long time
+			if rep.Ended.ID == catalog.TaskUnhealthy { // an earlier attempt may have passed it for a long time
 				rep.Reason = rep.Reason.Restate("has not passed its health check since it was restarted: %s", cause)
 			}
 			rep.Reason.Cause.Code = state.CauseNeverPassed
@@ -69,15 +63,15 @@ func (p *taskPlanner) planRunning(rep state.Report) state.Report {
 			rep.Health = state.HealthUnready
 		}
 		if p.mem.TakeWhy != "" {
-			rep.Reason = state.Reason{ID: ReasonUnready, Message: "fails its readiness probe: " + p.mem.TakeWhy}
+			rep.Reason = state.Reason{ID: catalog.TaskUnready, Message: "fails its readiness probe: " + p.mem.TakeWhy}
 		}
 	}
 	if name := p.awaitedCheck(rep.Attempt); name != "" && rep.Health == state.HealthHealthy {
-		rep.Health, rep.Reason = state.HealthStarting, plan.Reasonf(ReasonStarting, "is waiting for the health check of %s", name)
+		rep.Health, rep.Reason = state.HealthStarting, plan.Reasonf(catalog.TaskStarting, "is waiting for the health check of %s", name)
 	}
 	if rep.Health == state.HealthHealthy && p.hasPhase(Paused) {
 		rep.Health = state.HealthUnready
-		rep.Reason = plan.Reasonf(ReasonDriftPaused, "is not ready: its container was paused outside gitopsd")
+		rep.Reason = plan.Reasonf(catalog.DriftPaused, "is not ready: its container was paused outside gitopsd")
 	}
 	p.reportCrashLoop(&rep)
 	drift, specChanged := p.findDrift()
@@ -146,12 +140,12 @@ func (p *taskPlanner) adviseOnNeverPassed() string {
 // stopped.
 func (p *taskPlanner) planUnhealthy(rep *state.Report) bool {
 	if RestartsUnhealthy(&p.a.Spec) && p.a.MayMigrate != nil && p.a.MayMigrate() {
-		rep.Reason = plan.Reasonf(ReasonStarting, "is left running, because it may be migrating data; it fails its health check%s",
+		rep.Reason = plan.Reasonf(catalog.TaskStarting, "is left running, because it may be migrating data; it fails its health check%s",
 			p.mem.checkDetail())
 		rep.Reason.Cause.Code = state.CauseNeverPassed
 		return false
 	}
-	rep.Reason = plan.Reasonf(ReasonUnhealthy, "fails its health check")
+	rep.Reason = plan.Reasonf(catalog.TaskUnhealthy, "fails its health check")
 	rep.Reason.Message += p.mem.checkDetail()
 	if p.a.inheritsCheck() && p.mem.Health == state.HealthUnhealthy {
 		rep.Reason = rep.Reason.Advise("%s", imagecheck.AdviseDisabling)
@@ -186,7 +180,7 @@ func (p *taskPlanner) correctDrift(rep *state.Report) {
 	case DriftLimits:
 		p.applyLimits()
 	case DriftImage:
-		rep.Ended = plan.Reasonf(ReasonDriftImage, "was running the wrong image")
+		rep.Ended = plan.Reasonf(catalog.DriftImage, "was running the wrong image")
 		p.planCreate(state.Report{}, c.Attempt+1, 0, c.Failures)
 	}
 }

@@ -3,6 +3,7 @@ package converge
 import (
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -16,7 +17,7 @@ func (p *taskPlanner) planMissing(rep state.Report) state.Report {
 	if p.a.Report && p.a.Last.Phase == state.PhaseRunning {
 		rep.Phase = state.PhaseRunning
 		rep.Health = state.HealthUnhealthy
-		rep.Reason = plan.Reasonf(ReasonDriftMissing, "its container was removed outside gitopsd")
+		rep.Reason = plan.Reasonf(catalog.DriftMissing, "its container was removed outside gitopsd")
 		rep.Drift = p.findAllDrift()
 		return rep
 	}
@@ -28,7 +29,7 @@ func (p *taskPlanner) planMissing(rep state.Report) state.Report {
 		return rep
 	}
 	if p.a.Last.Phase == state.PhaseRunning {
-		rep.Ended = plan.Reasonf(ReasonDriftMissing, "had its container removed outside gitopsd")
+		rep.Ended = plan.Reasonf(catalog.DriftMissing, "had its container removed outside gitopsd")
 	}
 	return p.planCreate(rep, p.a.Last.Attempt+1, 0, p.a.Last.Failures)
 }
@@ -125,7 +126,7 @@ func (p *taskPlanner) planStart(rep state.Report) state.Report {
 	}
 	if p.a.Spec.Exclusive && !p.in.Now.Before(p.a.Lease) {
 		rep.Phase = state.PhaseWaiting
-		rep.Reason = plan.Reasonf(ReasonLease, "waits for the leader to grant its exclusive lease")
+		rep.Reason = plan.Reasonf(catalog.TaskLease, "waits for the leader to grant its exclusive lease")
 		return rep
 	}
 	begin, why := p.startable()
@@ -174,7 +175,7 @@ func (p *taskPlanner) startable() (begin []string, why state.Reason) {
 				why = r
 			}
 		case o.Init:
-			why = state.Reason{ID: ReasonInit, Message: "waits for init container " + c.Name}
+			why = state.Reason{ID: catalog.TaskInit, Message: "waits for init container " + c.Name}
 		}
 		if o.Init { // the others come after it
 			break
@@ -197,7 +198,7 @@ func (p *taskPlanner) blockedBy(c *manifest.Container, begin []string) state.Rea
 		case d.Condition == manifest.Healthy && o.Phase != Created && p.health(o.Name) == state.HealthHealthy:
 			continue
 		}
-		return plan.Reasonf(ReasonOrder, "container %s waits for %s (%s)", c.Name, d.Service, d.Condition)
+		return plan.Reasonf(catalog.TaskOrder, "container %s waits for %s (%s)", c.Name, d.Service, d.Condition)
 	}
 	return state.Reason{}
 }

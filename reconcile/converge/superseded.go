@@ -1,17 +1,12 @@
 package converge
 
 import (
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
-
-// ReasonSuperseded is given by a task that will not start, because its revision no longer applies.
-const ReasonSuperseded = "task.superseded"
-
-// ReasonRotated is why a task replaces one of the same spec whose leased credentials are outdated.
-const ReasonRotated = "task.credentials"
 
 // HasBegun reports whether the report shows that the task got past its preparation.
 func HasBegun(r state.Report) bool {
@@ -19,7 +14,7 @@ func HasBegun(r state.Report) bool {
 	case state.PhasePending, state.PhasePulling, state.PhaseCreated:
 		return r.Ended.ID != ""
 	case state.PhaseWaiting:
-		return r.Ended.ID != "" || r.Reason.ID == ReasonInit || r.Reason.ID == ReasonOrder
+		return r.Ended.ID != "" || r.Reason.ID == catalog.TaskInit || r.Reason.ID == catalog.TaskOrder
 	}
 	return true
 }
@@ -27,7 +22,7 @@ func HasBegun(r state.Report) bool {
 // gateOfRevision is the part of [Gate] that keeps a task of a superseded revision from starting. The leader may
 // replace such a task much later, for example after a dependency was updated or a hook has run.
 func gateOfRevision(v *state.View, t state.Task, spec *manifest.Service, report reportFunc) state.Reason {
-	if !t.Done.IsZero() || t.Why.ID == ReasonRotated || !isSuperseded(v, t, spec) {
+	if !t.Done.IsZero() || t.Why.ID == catalog.TaskCredentials || !isSuperseded(v, t, spec) {
 		return state.Reason{}
 	}
 	// An agent that has just started has no observation of its own.
@@ -35,9 +30,9 @@ func gateOfRevision(v *state.View, t state.Task, spec *manifest.Service, report 
 		return state.Reason{}
 	}
 	if v.Stacks.Ref(t.Stack).Value.Applied.Revision == t.Revision && v.Services.Ref(t.Key()).Value.Bad == "" {
-		return plan.Reasonf(ReasonSuperseded, "will be replaced, because a secret or variable has changed")
+		return plan.Reasonf(catalog.TaskSuperseded, "will be replaced, because a secret or variable has changed")
 	}
-	return plan.Reasonf(ReasonSuperseded, "will not start, because %s no longer applies", t.Revision)
+	return plan.Reasonf(catalog.TaskSuperseded, "will not start, because %s no longer applies", t.Revision)
 }
 
 // isSuperseded reports whether neither the applied release nor the repair of a deployed service needs a task's spec.

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -121,7 +122,7 @@ func (p *taskPlanner) plan() state.Report {
 		return p.planInterruption(rep, attempt)
 	case p.hasPhase(Lost):
 		rep.Phase = state.PhaseWaiting
-		rep.Reason = plan.Reasonf(ReasonLost, "was no longer running when the node started")
+		rep.Reason = plan.Reasonf(catalog.TaskLost, "was no longer running when the node started")
 		if p.keepTerminalPhase(&rep) {
 			return rep
 		}

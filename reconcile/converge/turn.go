@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -19,7 +20,7 @@ const (
 	maxRestartSplay = time.Minute
 )
 
-var queuedReason = state.Reason{ID: ReasonTemplateChanged, Message: "waits for its turn to restart for a changed template"}
+var queuedReason = state.Reason{ID: catalog.TemplateChanged, Message: "waits for its turn to restart for a changed template"}
 
 // turn is what a node remembers while a task waits for its restart.
 type turn struct {
@@ -72,7 +73,7 @@ func (w *turn) awaitOthers(v *state.View, a *Assignment, report reportFunc, now 
 			continue
 		}
 		isEarlier := cmp.Or(t.Slot-a.Slot, t.Gen-a.Gen) < 0
-		isBehindOther = isBehindOther || isEarlier && r.Reason.ID == ReasonTemplateChanged
+		isBehindOther = isBehindOther || isEarlier && r.Reason.ID == catalog.TemplateChanged
 	}
 	w.downSince = downSince
 	// Each other task gets one deadline, so that neither a flapping task nor a hung node delays this one forever.
@@ -98,7 +99,7 @@ func isExpectedToServe(v *state.View, t *state.Task, r *state.Report, deadline t
 // servesLike reports whether a task is ready, and listens if the waiting one does. A task without a health check is
 // ready before it does.
 func servesLike(r, waiting *state.Report) bool {
-	isLooping := r.Reason.ID == ReasonCrashLoop && !r.Reason.IsOfJoined()
+	isLooping := r.Reason.ID == catalog.TaskCrashLoop && !r.Reason.IsOfJoined()
 	listens := func(r *state.Report) bool {
 		return r.Sockets != nil && slices.ContainsFunc(r.Sockets.Open, func(port string) bool {
 			return !slices.Contains(r.Sockets.Loopback, port)

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -88,18 +89,18 @@ func ExplainSplit(v *state.View, key string, nodes []string) state.Reason {
 	}
 	slices.Sort(names)
 	if IsHostPath(key) {
-		return plan.Reasonf(ReasonVolumeSplit, "host path %s is in use on %s, and it is unknown where this service ran",
+		return plan.Reasonf(catalog.VolumeSplit, "host path %s is in use on %s, and it is unknown where this service ran",
 			name, state.ListSome(names)).Advise("add a placement constraint for the node that has its data")
 	}
 	if len(RecordedCopies(v, key)) == 0 {
-		return plan.Reasonf(ReasonVolumeSplit, "%s each have their own volume %s", state.ListSome(names), name).
+		return plan.Reasonf(catalog.VolumeSplit, "%s each have their own volume %s", state.ListSome(names), name).
 			Advise("list this stack under one of them in `nodes:`, or give its volume another name")
 	}
 	problem := "has separate copies on " + state.ListSome(names)
 	if len(AcceptedCopies(v, key, nodes)) == 0 {
 		problem = "has lost its chosen copy, and only outdated ones remain on " + state.ListSome(names)
 	}
-	return plan.Reasonf(ReasonVolumeSplit, "volume %s %s", name, problem).
+	return plan.Reasonf(catalog.VolumeSplit, "volume %s %s", name, problem).
 		Advise("look at them (`gitopsctl volume ls -o wide`), then run `gitopsctl volume choose %s NODE`", manifest.ShellWord(name))
 }
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -184,7 +185,7 @@ func (s Service) CheckGlobalCopy(spec *manifest.Service, node string, nodes int)
 		if len(copies) == 0 && (home == node || home == "" && nodes == 1) {
 			continue
 		}
-		return plan.Reasonf(ReasonVolumesApart, "%s is global and would get a separate, empty %s on %s, which %s does not "+
+		return plan.Reasonf(catalog.VolumeApart, "%s is global and would get a separate, empty %s on %s, which %s does not "+
 			"see", s.Key, VolumeName(s.Stack, "", 0, m), s.v.NodeName(node), users[0].Key()).
 			Advise("add the placement constraint `node.hostname == %s`, or give it a volume of its own",
 				s.nodes.Hostname(cmp.Or(home, node)))

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -12,12 +13,6 @@ import (
 
 // This file finds the node that holds a slot's local data. All mounts count. If they disagree, or if it is unknown
 // which copy of a volume is the real one, the slot gets no task.
-
-// Reasons why local data keeps a task from being placed.
-const (
-	ReasonVolumesApart = "volume.apart"
-	ReasonVolumeSplit  = "volume.split"
-)
 
 // SlotKeys returns the home keys of all data that a slot would find on some node.
 func (s Service) SlotKeys(spec *manifest.Service, slot int) (keys []string) {
@@ -213,6 +208,6 @@ func explainApart(v *state.View, service string, stays, moves *state.Volume) sta
 		fix = "copy " + moves.Name + " to " + v.NodeName(stays.Node) + ", then run `gitopsctl volume forget " +
 			manifest.ShellWord(key) + " --force`"
 	}
-	return plan.Reasonf(ReasonVolumesApart, "%s needs %s on %s and %s on %s, but a task runs on one node",
+	return plan.Reasonf(catalog.VolumeApart, "%s needs %s on %s and %s on %s, but a task runs on one node",
 		service, stays.Name, v.NodeName(stays.Node), moves.Name, v.NodeName(moves.Node)).Advise("%s", fix)
 }

@@ -27,15 +27,15 @@ func NextStep(stack string, o state.Outcome) string {
 	retry := "run `gitopsctl retry " + stack + "`"
 	traits := catalog.Lookup(o.Reason.ID)
 	switch {
-	case o.Reason.ID == plan.ReasonTied: // its reason names the other stack
+	case o.Reason.ID == catalog.StackTied: // its reason names the other stack
 		return ""
 	case o.Trigger.IsValue():
 		return correctionOf(stack, o.Trigger) + "; if the value is right, " + retry
-	case o.Trigger.Digests != "" && o.Reason.ID != plan.ReasonRouteErrors:
+	case o.Trigger.Digests != "" && o.Reason.ID != catalog.RouteErrors:
 		return correctionOf(stack, o.Trigger) + "; if the image is right, " + retry
-	case o.Reason.ID == plan.ReasonRouteErrors:
+	case o.Reason.ID == catalog.RouteErrors:
 		return AdviseLogs(stack, o.Reason) + ", and push a fix; if the commit is right, " + retry + AdviseAccepting(stack, o.Reason)
-	case o.Reason.ID == state.ReasonImageDenied:
+	case o.Reason.ID == catalog.ImageDenied:
 		return "a new registry login retries it; otherwise push a fix, or " + retry
 	case traits.Fault == catalog.FaultChange && traits.EndedBy == catalog.ByOperator && traits.Next(stack) != "":
 		return traits.Next(stack) + " and " + retry + ", or push a fix"
@@ -68,7 +68,7 @@ func correctionOf(stack string, t state.Trigger) string {
 
 // AdviseLogs names the logs that explain the failure of a site: those of its stack, or of the proxy that has refused it.
 func AdviseLogs(stack string, why state.Reason) string {
-	return catalog.Lookup(plan.ReasonRouteErrors).Next(cmp.Or(lookup.StackName(why.Cause.Task), stack))
+	return catalog.Lookup(catalog.RouteErrors).Next(cmp.Or(lookup.StackName(why.Cause.Task), stack))
 }
 
 // AdviseOnErrors returns the next step for a deployment that keeps running although a route fails.

@@ -3,6 +3,7 @@ package deployment
 import (
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -51,7 +52,7 @@ func IsInterrupted(v *state.View, s *state.Stack, svc *state.Service) bool {
 		return false
 	}
 	holds := HoldsOn(v, s.Name, spec.Name)
-	isOfOperator := func(h state.Hold) bool { return h.Reason.ID != "volume.held" }
+	isOfOperator := func(h state.Hold) bool { return h.Reason.ID != catalog.VolumeHeld }
 	return (len(holds) > 0 || svc.Hold != "") && !slices.ContainsFunc(holds, isOfOperator)
 }
 

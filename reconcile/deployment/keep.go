@@ -4,10 +4,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
-	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
-	"github.com/gitopsd/gitopsd/reconcile/plan"
-	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -22,14 +19,14 @@ const (
 // never run, such as one whose image is missing. action is the one that keeps a task that fails.
 func AdviseKeeping(v *state.View, stack *manifest.Stack, why state.Reason, action manifest.FailureAction) string {
 	accept := strings.TrimPrefix(AdviseAccepting(stack.Name, why), "; ")
-	hasExited := why.Is(catalog.ClassCrash) || why.ID == converge.ReasonAttempts || why.ID == plan.ReasonStopped
-	isOverdue := why.ID == rollout.ReasonDeadline && why.Cause.Task != ""
+	hasExited := why.Is(catalog.ClassCrash) || why.ID == catalog.TaskAttempts || why.ID == catalog.TaskStopped
+	isOverdue := why.ID == catalog.RolloutDeadline && why.Cause.Task != ""
 	report := lookup.Report(v, why.Cause.Task)
 	hasOtherPort := report.Ready() && report.Sockets != nil && len(report.Sockets.Open) > 0
 	switch {
-	case why.ID == plan.ReasonRouteErrors && accept != "":
+	case why.ID == catalog.RouteErrors && accept != "":
 		return accept
-	case why.ID == "port.closed": // package answers imports this one
+	case why.ID == catalog.PortClosed:
 		return adviseRemovingPort
 	case stack.Format != "": // the keys below are those of Compose
 		return ""
@@ -39,9 +36,9 @@ func AdviseKeeping(v *state.View, stack *manifest.Stack, why state.Reason, actio
 		return adviseMoreTime + "; " + adviseRemovingPort
 	case isOverdue:
 		return adviseMoreTime
-	case why.ID == rollout.ReasonDeadline, why.ID == rollout.ReasonAnalysis:
+	case why.ID == catalog.RolloutDeadline, why.ID == catalog.RolloutAnalysis:
 		return "to keep this version, set `deploy.update_config.failure_action: pause`"
-	case hasExited, why.ID == plan.ReasonRouteErrors, why.Is(catalog.ClassSymptom), why.ID == converge.ReasonStarting:
+	case hasExited, why.ID == catalog.RouteErrors, why.Is(catalog.ClassSymptom), why.ID == catalog.TaskStarting:
 		return "to keep this version, set `deploy.update_config.failure_action: " + string(action) + "`"
 	}
 	return ""

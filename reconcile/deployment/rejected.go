@@ -4,10 +4,10 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
-	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -43,7 +43,7 @@ func RejectionOf(v *state.View, s *state.Stack, name string, svc *state.Service)
 	}
 	hasNewCount, hasNewValues, hasOthers := classifyChanges(rejected, next)
 	_, lacksValues, lacksOthers := classifyChanges(serving, next)
-	isAborted := svc.Reason.ID == rollout.ReasonAborted || svc.BadReason.ID == rollout.ReasonAborted
+	isAborted := svc.Reason.ID == catalog.RolloutAborted || svc.BadReason.ID == catalog.RolloutAborted
 	keepsChange := lacksOthers || lacksValues && !hasNewValues
 	switch {
 	case hasOthers || !hasNewCount && !hasNewValues || hasNewValues && !isAborted || !keepsChange || next.Job():

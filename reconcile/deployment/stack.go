@@ -15,7 +15,7 @@ import (
 
 // WentBack reports whether a whole stack was rolled back automatically. It stays on its stable
 // release until Git changes it.
-func WentBack(s state.Stack) bool { return s.Pinned != nil && s.Pinned.ID == plan.ReasonRolledBack }
+func WentBack(s state.Stack) bool { return s.Pinned != nil && s.Pinned.ID == catalog.RolloutRolledback }
 
 // IsOpen reports whether a deployment of the stack is in progress.
 func IsOpen(s *state.Stack) bool { return s.Applied != nil && s.Outcome.Kind == "" }
@@ -103,7 +103,7 @@ func IsUpToDate(s state.Stack, w state.Wanted) bool {
 // SuspendedInGit reports whether the accepted revision sets suspend: true.
 func SuspendedInGit(w state.Wanted) bool {
 	return w.Decision == state.DecisionAccepted &&
-		slices.ContainsFunc(w.Reasons, func(r state.Reason) bool { return r.ID == plan.ReasonSuspended })
+		slices.ContainsFunc(w.Reasons, func(r state.Reason) bool { return r.ID == catalog.StackSuspended })
 }
 
 // PolicyDenial returns why policy now denies the applied release, after a policy change or an
@@ -178,10 +178,10 @@ func ClosedGate(name string, settings *manifest.Stack, rev manifest.Revision, no
 	approve := "`" + ApproveCommand(name, rev) + "`"
 	switch {
 	case settings.Approval:
-		return new(plan.Reasonf(plan.ReasonApproval,
+		return new(plan.Reasonf(catalog.StackApproval,
 			"changes to this stack need approval: review `gitopsctl plan`, then run %s", approve)), time.Time{}
 	case now.Calendar == nil:
-		return new(plan.Reasonf(plan.ReasonWindow, "cannot evaluate the sync windows: no calendar is configured")), time.Time{}
+		return new(plan.Reasonf(catalog.StackWindow, "cannot evaluate the sync windows: no calendar is configured")), time.Time{}
 	}
 	wall := now.Wall.UTC().Round(0)
 	opens := settings.Opens(now.Calendar, wall)
@@ -189,18 +189,15 @@ func ClosedGate(name string, settings *manifest.Stack, rev manifest.Revision, no
 	case opens.Equal(wall):
 		return nil, time.Time{}
 	case opens.IsZero():
-		return new(plan.Reasonf(plan.ReasonWindow, "the sync windows never open").Advise("run %s to deploy now", approve)), time.Time{}
+		return new(plan.Reasonf(catalog.StackWindow, "the sync windows never open").Advise("run %s to deploy now", approve)), time.Time{}
 	}
-	return new(plan.Reasonf(plan.ReasonWindow, "the next sync window opens at %s", opens.Format(plan.TimeLayout)).
+	return new(plan.Reasonf(catalog.StackWindow, "the next sync window opens at %s", opens.Format(plan.TimeLayout)).
 		Advise("run %s to deploy now", approve)), opens
 }
 
-// ReasonSnapshotAwaited is given while an update waits for its beforeUpdate snapshot.
-const ReasonSnapshotAwaited = "rollout.snapshot-awaited"
-
 // SnapshotAwaited is that reason.
 var SnapshotAwaited = state.Reason{
-	ID:      ReasonSnapshotAwaited,
+	ID:      catalog.RolloutSnapshotAwaited,
 	Message: "the update is waiting for a snapshot of the data",
 }.Advise("see `gitopsctl volume operations`")
 
@@ -212,7 +209,7 @@ func FreezeReason(old state.Stack, spec *manifest.Stack) *state.Reason {
 	case old.Suspended != nil:
 		return old.Suspended
 	case spec != nil && spec.Suspended:
-		return &state.Reason{ID: plan.ReasonSuspended, Message: "suspended in Git (suspend: true)"}
+		return &state.Reason{ID: catalog.StackSuspended, Message: "suspended in Git (suspend: true)"}
 	}
 	return nil
 }

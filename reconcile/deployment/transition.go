@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -103,7 +104,7 @@ func archiveOutcome(s *state.Stack, next state.Outcome) {
 	case stalledByOutage(s), isStableStalled(s) && !isRepeated: // for example, a manual job run failed
 		Transition(&last, Result{Kind: state.Deployed}, last.Ended)
 	case last.Kind == "":
-		why := plan.Reasonf(plan.ReasonRevision, "superseded by %s before it was ready", next.Change())
+		why := plan.Reasonf(catalog.ReasonRevision, "superseded by %s before it was ready", next.Change())
 		Transition(&last, Result{Kind: state.Superseded, Why: why}, next.Started)
 	}
 	s.History = append([]state.Outcome{last}, s.History...)
@@ -153,7 +154,7 @@ func Latest(s *state.Stack) (o state.Outcome, isFromHistory bool) {
 	case isFromHistory && s.Outcome.Kind != "":
 		Transition(&o, Result{Kind: s.Outcome.Kind, Why: s.Outcome.Reason, To: o.To}, s.Outcome.Ended)
 	default:
-		why := plan.PassOn(plan.ReasonRollingBack, o.Change()+" is being rolled back: ", o.Reason)
+		why := plan.PassOn(catalog.RolloutRollingBack, o.Change()+" is being rolled back: ", o.Reason)
 		Transition(&o, Result{Why: why, To: o.To}, time.Time{})
 	}
 	return o, isFromHistory

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -12,9 +13,6 @@ import (
 
 // This file warns of the rules that Traefik cannot parse, and of invalid host names. Neither names a site, so no
 // request shows the damage.
-
-// ReasonInvalidRule is the ID of those warnings.
-const ReasonInvalidRule = "site.invalid-rule"
 
 // ruleWarning does not quote the rule, which may have a secret.
 const ruleWarning = "the rule of router %s does not parse, so Traefik does not serve it; " +
@@ -32,7 +30,7 @@ func Warnings(stack *manifest.Stack, spec *manifest.Service, files change.Mounte
 	warn := func(field, message string) {
 		pos := stack.Origin(field)
 		all = append(all, manifest.Problem{
-			Severity: manifest.Warn, Rule: ReasonInvalidRule, Stack: stack.Name, Service: spec.Name,
+			Severity: manifest.Warn, Rule: catalog.SiteInvalidRule, Stack: stack.Name, Service: spec.Name,
 			File: pos.File, Line: pos.Line, Message: message,
 		})
 	}

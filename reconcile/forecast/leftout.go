@@ -3,6 +3,7 @@ package forecast
 import (
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/retry"
@@ -34,7 +35,7 @@ func withLeftOut(after *state.View, accepted plan.Step, steps []plan.Step) (out 
 			s.Reason.Message += "; retries the change that was rolled back, because its replica count had no room"
 		case rejection == deployment.RejectionScales:
 			s.Action = plan.ActUpdate
-			s.Reason = plan.Reasonf(plan.ReasonRevision, "scales the version that serves")
+			s.Reason = plan.Reasonf(catalog.ReasonRevision, "scales the version that serves")
 			s.Fields = slices.DeleteFunc(slices.Clone(s.Fields), func(c manifest.Change) bool { return !deployment.IsCount(c) })
 			warnings = append(warnings, leftOut)
 		case stack.Outcome.IsRetry, slices.Contains(retried, s.Service):
@@ -77,7 +78,7 @@ func withNetworkChanges(after *state.View, accepted plan.Step, steps []plan.Step
 		own := stepLike(accepted, plan.ActUpdate, accepted.Cause, why)
 		own.Fields = c.Fields
 		own.Warnings = []state.Reason{plan.Reasonf(ReasonDowntime, "all tasks on network %s stop before any starts again", c.Name)}
-		isOfSettings := func(s plan.Step) bool { return s.Service == "" && s.Reason.ID == plan.ReasonRevision }
+		isOfSettings := func(s plan.Step) bool { return s.Service == "" && s.Reason.ID == catalog.ReasonRevision }
 		if at := slices.IndexFunc(steps, isOfSettings); at >= 0 {
 			steps[at].Reason = why
 			steps[at].Warnings = append(steps[at].Warnings, own.Warnings...)
@@ -109,7 +110,7 @@ func addStackWarnings(steps []plan.Step, accepted plan.Step, warnings ...state.R
 		return steps
 	}
 	if len(steps) == 0 {
-		steps = append(steps, stepLike(accepted, plan.ActUpdate, accepted.Cause, plan.Reasonf(plan.ReasonRevision, "no task restarts")))
+		steps = append(steps, stepLike(accepted, plan.ActUpdate, accepted.Cause, plan.Reasonf(catalog.ReasonRevision, "no task restarts")))
 	}
 	last := &steps[len(steps)-1]
 	last.Warnings = append(last.Warnings, warnings...)

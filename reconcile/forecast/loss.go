@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/discovery"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
@@ -63,7 +64,7 @@ func movedMountWarnings(s *plan.Step, u change.Update) (warnings []state.Reason)
 		return nil
 	}
 	for from, to := range manifest.MovedMounts(u.Old, u.Next) {
-		warnings = append(warnings, plan.Reasonf("data.moved", "the data moves from %s to %s, and nothing else changes; "+
+		warnings = append(warnings, plan.Reasonf(catalog.DataMoved, "the data moves from %s to %s, and nothing else changes; "+
 			"a program that still uses %[1]s starts empty, and its next update discards what it writes there", from, to))
 	}
 	return warnings

@@ -3,6 +3,7 @@ package forecast
 import (
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/nodes"
@@ -49,7 +50,7 @@ func (d *DryRun) warnOfOvercommit(steps []plan.Step, before, after *state.View) 
 			amount := nodes.Reserved(next)[excess.Resource]
 			isInvolved := amount > nodes.Reserved(was)[excess.Resource] || amount > 0 && s.Action == plan.ActReplace
 			if isThere && isInvolved {
-				s.Warnings = append(s.Warnings, plan.Reasonf(nodes.ReasonOvercommitted,
+				s.Warnings = append(s.Warnings, plan.Reasonf(catalog.NodeOvercommitted,
 					"%s overcommits node %s: its tasks reserve %s", key, after.NodeName(excess.Node), excess.Amounts))
 			}
 		}

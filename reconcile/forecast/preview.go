@@ -7,6 +7,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/builds"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/images"
@@ -164,7 +165,7 @@ func serviceSteps(before, after *state.View, s plan.Step) []plan.Step {
 	old, had := before.Stacks.Get(s.Stack)
 	var out []plan.Step
 	if !had || old.Value.Applied == nil {
-		out = append(out, stepLike(s, plan.ActCreate, plan.CauseRevision, plan.Reasonf(plan.ReasonRevision, "new stack")))
+		out = append(out, stepLike(s, plan.ActCreate, plan.CauseRevision, plan.Reasonf(catalog.ReasonRevision, "new stack")))
 	}
 	follows := restartedDependents(before, after, s.Stack, rel.Value)
 	for _, name := range rel.Value.Names() {
@@ -174,7 +175,7 @@ func serviceSteps(before, after *state.View, s plan.Step) []plan.Step {
 		was, ok := before.Specs.Get(svc.Value.Target)
 		if !ok || change.StartsAnew(before, state.ServiceKey(s.Stack, name)) && !spec.Value.Service.Job() {
 			step.Action = plan.ActCreate
-			step.Reason = plan.Reasonf(plan.ReasonRevision, "%s of %s",
+			step.Reason = plan.Reasonf(catalog.ReasonRevision, "%s of %s",
 				describeReplicas(&spec.Value.Service, spec.Value.Service.Replicas), spec.Value.Service.Main().Image)
 			step.Reason.Message += describeRoutes(&spec.Value.Service)
 			out = append(out, step)
@@ -184,11 +185,11 @@ func serviceSteps(before, after *state.View, s plan.Step) []plan.Step {
 		effect := images.EffectOf(after, s.Stack, svc.Value.Target, &spec.Value.Service)
 		step.Fields = fields
 		step.Action = plan.ActReplace
-		step.Reason.ID = plan.ReasonRevision
+		step.Reason.ID = catalog.ReasonRevision
 		svc.Value.Scale = deployment.InitialScale(svc.Value, &was.Value.Service, &spec.Value.Service)
 		switch dep, freed := follows[name], countReleasedByPartition(before, svc.Value, &spec.Value.Service, s.Stack); {
 		case dep != "" && effect != manifest.Replace:
-			step.Reason = plan.Reasonf(rollout.ReasonRestart,
+			step.Reason = plan.Reasonf(catalog.TaskRestart,
 				"restarts after its dependency %s is replaced (depends_on with restart: true)", dep)
 		case effect == manifest.Same:
 			relocated := ""
@@ -227,7 +228,7 @@ func serviceSteps(before, after *state.View, s plan.Step) []plan.Step {
 	for key := range before.Services.Below(s.Stack + "/") {
 		name := key[len(s.Stack)+1:]
 		if change.DepartureOf(&st.Value, &rel.Value, name).AwaitsPruning() {
-			step := stepLike(s, plan.ActRemove, plan.CausePrune, plan.Reasonf(plan.ReasonPruned, "no longer in Git"))
+			step := stepLike(s, plan.ActRemove, plan.CausePrune, plan.Reasonf(catalog.ReasonPrune, "no longer in Git"))
 			step.Service = name
 			out = appendVolumeRemovals(append(out, step), after, step)
 		}

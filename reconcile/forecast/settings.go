@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/accept"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/volumes"
@@ -42,7 +43,7 @@ func sourceSettingSteps(v *state.View, in accept.Intake) []plan.Step {
 	}
 	step := plan.Step{
 		Action: plan.ActUpdate, Cause: plan.CauseRevision, Source: in.Source, Revision: in.Bundle.Revision,
-		Reason: plan.Reasonf(plan.ReasonRevision, "settings in gitops.yaml; no task restarts"),
+		Reason: plan.Reasonf(catalog.ReasonRevision, "settings in gitops.yaml; no task restarts"),
 		Fields: manifest.CompareSettings(stored.Value, in.Bundle.SourceSettings),
 	}
 	if len(step.Fields) == 0 {
@@ -91,7 +92,7 @@ func stackSettingSteps(before, after *state.View, s plan.Step, hasServiceSteps b
 	if was == nil || next == nil {
 		return nil
 	}
-	step := stepLike(s, plan.ActUpdate, plan.CauseRevision, plan.Reasonf(plan.ReasonRevision, "no task restarts"))
+	step := stepLike(s, plan.ActUpdate, plan.CauseRevision, plan.Reasonf(catalog.ReasonRevision, "no task restarts"))
 	step.Fields = manifest.Fields(manifest.Canonical(was.Stack), manifest.Canonical(next.Stack))
 	if hasServiceSteps {
 		step.Reason.Message = "settings of the stack"

@@ -3,14 +3,12 @@ package images
 import (
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
-
-// ReasonEarlierDigest is the note of a commit that returns to a tag, and so to the digest that it had before.
-const ReasonEarlierDigest = "image.earlier-digest"
 
 // EarlierDigests returns TAG@DIGEST for each tag that a service gets back, without resolving it again, when it changes
 // from one stored spec to another. v has the stack with the release that brings that change.
@@ -37,7 +35,7 @@ func EarlierDigests(v *state.View, stack, from, to string) (references []string)
 
 // ExplainEarlier says what the references of [EarlierDigests] mean.
 func ExplainEarlier(stack string, references []string) state.Reason {
-	return plan.Reasonf(ReasonEarlierDigest, "it returns to the earlier %s", state.ListSome(references)).
+	return plan.Reasonf(catalog.ImageEarlierDigest, "it returns to the earlier %s", state.ListSome(references)).
 		Advise("if the tag has moved since, run `gitopsctl refresh %s`", stack)
 }
 

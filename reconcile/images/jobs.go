@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/dependency"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
@@ -81,7 +82,7 @@ func WaitOf(v *state.View, stack, service string, refreshes []state.Refresh) (w 
 		case isPaused:
 			w.Failure = cmp.Or(w.Failure, plan.OfService(name, job.Reason))
 		case failure != nil:
-			w.Failure = cmp.Or(w.Failure, plan.OfService(name, plan.PassOn(plan.ReasonJobFailed, name+" failed: ", *failure)))
+			w.Failure = cmp.Or(w.Failure, plan.OfService(name, plan.PassOn(catalog.JobFailed, name+" failed: ", *failure)))
 		default:
 			continue
 		}

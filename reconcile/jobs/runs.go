@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -17,9 +18,7 @@ import (
 const (
 	ReasonTick        = "job.tick"
 	ReasonScheduled   = "job.scheduled"
-	ReasonMissed      = "job.missed"
 	ReasonReplacedRun = "job.replaced"
-	ReasonJobDeadline = "job.deadline"
 	ReasonHistory     = "job.history"
 )
 
@@ -56,7 +55,7 @@ func CheckDeadline(p *plan.Plan, t *state.Task, spec *manifest.Service, now plan
 		p.WakeAt(t.Stack, end)
 		return state.Reason{}
 	}
-	return plan.Reasonf(ReasonJobDeadline, "exceeded its deadline of %s", limit)
+	return plan.Reasonf(catalog.JobDeadline, "exceeded its deadline of %s", limit)
 }
 
 // HasRunFailed reports whether a run failed. Being replaced by the next run is not a failure.
@@ -79,11 +78,11 @@ func KeptFailure(v *state.View, runs []rollout.Task, now time.Time) string {
 
 // RunFailureReason explains a failed run.
 func RunFailureReason(r state.Report) state.Reason {
-	if r.Reason.ID == ReasonMissed {
+	if r.Reason.ID == catalog.JobMissed {
 		return r.Reason
 	}
 	return state.Reason{
-		ID:      plan.ReasonJobFailed,
+		ID:      catalog.JobFailed,
 		Message: "run failed: " + cmp.Or(r.Reason.Message, fmt.Sprintf("exited with code %d", r.ExitCode)),
 		Next:    r.Reason.Next,
 	}

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/images"
 	"github.com/gitopsd/gitopsd/reconcile/internal/dependency"
@@ -110,7 +111,7 @@ func (r *cronRun) loadRuns() {
 		case t.Report.HasFinished():
 			r.recordEnd(t)
 			r.releaseAddresses(t)
-		case t.End.ID == "" && t.Report.Reason.ID == converge.ReasonSuperseded &&
+		case t.End.ID == "" && t.Report.Reason.ID == catalog.TaskSuperseded &&
 			dependency.GateOf(r.View, &t.Task).ID == t.Report.Reason.ID:
 			r.replaceRun(t)
 		default:
@@ -127,7 +128,7 @@ func (r *cronRun) stop(t *rollout.Task, why state.Reason) {
 
 // replaceRun requests a run of the target instead of one that its node has refused to start.
 func (r *cronRun) replaceRun(t *rollout.Task) {
-	r.stop(t, plan.Reasonf(rollout.ReasonSuperseded, "superseded by %s before it started", r.svc.Revision))
+	r.stop(t, plan.Reasonf(catalog.TaskSuperseded, "superseded by %s before it started", r.svc.Revision))
 	if r.svc.Asked == nil && (t.Request != "" || !r.target.Schedule.Suspend) {
 		r.svc.Asked = &state.Asked{Request: t.Request, Why: t.Why}
 	}
@@ -208,7 +209,7 @@ func missedRunReason(tick time.Time, sched *manifest.Schedule, because state.Rea
 	if because.Message != "" {
 		why += ": "
 	}
-	return plan.PassOn(ReasonMissed, why, because)
+	return plan.PassOn(catalog.JobMissed, why, because)
 }
 
 // dueTick returns the tick that should start a run now, or the zero time.
@@ -216,7 +217,7 @@ func (r *cronRun) dueTick() time.Time {
 	sched, cal, wall := r.target.Schedule, r.Now.Calendar, r.Now.Wall.UTC().Round(0)
 	if sched.Suspend || cal == nil {
 		r.svc.Ticks = SuspendedTicks(r.svc.Ticks)
-		if r.svc.Reason.ID == ReasonMissed {
+		if r.svc.Reason.ID == catalog.JobMissed {
 			r.clearSkipReason()
 		}
 		return time.Time{}
@@ -270,7 +271,7 @@ func (r *cronRun) markTicksHandled(of string, until time.Time) {
 func (r *cronRun) clearSkipReason() {
 	r.svc.Reason = state.Reason{}
 	if r.svc.Bad != "" {
-		r.svc.Reason = plan.Reasonf(rollout.ReasonFailed, "%s failed", r.svc.BadRevision)
+		r.svc.Reason = plan.Reasonf(catalog.RolloutFailed, "%s failed", r.svc.BadRevision)
 	}
 }
 
@@ -318,7 +319,7 @@ func (r *cronRun) startRun(tick time.Time) {
 		return
 	}
 	r.item = append(r.item, made...)
-	if r.svc.Reason.ID == ReasonMissed {
+	if r.svc.Reason.ID == catalog.JobMissed {
 		r.clearSkipReason()
 	}
 	id := state.TaskID(r.Stack, r.Service, slot, r.svc.Gen)
@@ -328,7 +329,7 @@ func (r *cronRun) startRun(tick time.Time) {
 		case t.Report.HasEnded():
 		case r.isLost(t):
 			r.cancel(t,
-				plan.Reasonf(plan.ReasonNodeGone, "%s started without waiting for this run, which was on %s",
+				plan.Reasonf(catalog.TaskNodeGone, "%s started without waiting for this run, which was on %s",
 					id, nodes.DescribeAbsent(r.View, t.Node)))
 		case sched.Concurrency == manifest.ConcurrencyReplace:
 			r.cancel(t, plan.Reasonf(ReasonReplacedRun, "replaced by %s (concurrency: replace)", id))
@@ -349,7 +350,7 @@ const (
 
 // reportBlockedSchedule sets the service's reason once an active run has held up the schedule for too long.
 func (r *cronRun) reportBlockedSchedule(tick time.Time) {
-	if tick.IsZero() || r.svc.Reason.ID == ReasonMissed {
+	if tick.IsZero() || r.svc.Reason.ID == catalog.JobMissed {
 		return
 	}
 	first := r.svc.Ticks.Next
@@ -363,7 +364,7 @@ func (r *cronRun) reportBlockedSchedule(tick time.Time) {
 		return
 	}
 	run := r.activeRun()
-	r.svc.Reason = plan.OfTask(run, plan.Reasonf(ReasonMissed, "the run scheduled for %s has not started, because %s is still "+
+	r.svc.Reason = plan.OfTask(run, plan.Reasonf(catalog.JobMissed, "the run scheduled for %s has not started, because %s is still "+
 		"running", first.Format(plan.TimeLayout), run).Advise("set x-gitops.job.deadline to end runs that hang"))
 	r.addStep(plan.Step{Action: plan.ActRefuse, Service: r.Service, Revision: r.svc.Revision, Reason: r.svc.Reason})
 }

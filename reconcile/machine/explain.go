@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
@@ -13,22 +14,11 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// Reasons that concern the machine of a service.
-const (
-	ReasonLooking      = "placement.looking"
-	ReasonAmbiguous    = "placement.ambiguous"
-	ReasonFilesMissing = "placement.files-missing"
-	ReasonDataNotMoved = "placement.data-not-moved"
-	ReasonSuperseded   = "placement.superseded"
-	ReasonPinned       = "placement.pinned"
-	ReasonEmpty        = "placement.empty-directory"
-)
-
-var lookingReason = state.Reason{ID: ReasonLooking, Message: "the nodes are being asked for its host paths"}
+var lookingReason = state.Reason{ID: catalog.PlacementLooking, Message: "the nodes are being asked for its host paths"}
 
 // NeedsOperator reports whether a reason is one of this package that waiting does not resolve.
 func NeedsOperator(why state.Reason) bool {
-	return slices.Contains([]string{ReasonAmbiguous, ReasonFilesMissing, ReasonDataNotMoved, ReasonSuperseded}, why.ID)
+	return slices.Contains([]string{catalog.PlacementAmbiguous, catalog.PlacementFilesMissing, catalog.PlacementDataNotMoved, catalog.PlacementSuperseded}, why.ID)
 }
 
 func listNodes(v *state.View, ids []string) string {
@@ -62,12 +52,12 @@ func (s *Service) firstByName(ids []string) string {
 
 func (c *chooser) explainAmbiguity(problem string, holders []string) state.Reason {
 	example := c.firstByName(holders)
-	return plan.Reasonf(ReasonAmbiguous, "%s (%s), and nothing says where %s belongs", problem, listNodes(c.View, holders), c.Key()).
+	return plan.Reasonf(catalog.PlacementAmbiguous, "%s (%s), and nothing says where %s belongs", problem, listNodes(c.View, holders), c.Key()).
 		Advise("add %s to the service to run it on %s, or name another node", c.ConstraintFor(example), c.View.NodeName(example))
 }
 
 func (c *chooser) explainSilence(name string, silent []string) state.Reason {
-	why := plan.Reasonf(ReasonAmbiguous, "no node that answers has files in %s, but %s may have them", name, listNodes(c.View, silent))
+	why := plan.Reasonf(catalog.PlacementAmbiguous, "no node that answers has files in %s, but %s may have them", name, listNodes(c.View, silent))
 	answering := slices.DeleteFunc(slices.Clone(c.eligible), func(node string) bool { return slices.Contains(silent, node) })
 	if len(answering) == 0 {
 		return why.Advise("bring back %s", listNodes(c.View, silent))
@@ -86,13 +76,13 @@ func (c *chooser) explainMissing(name, from string, others []string) state.Reaso
 	if c.IsServing {
 		then = "and then run `gitopsctl retry " + c.Stack + "`"
 	}
-	return plan.Reasonf(ReasonFilesMissing, "the files of %s were not found on %s; %s had them on %s",
+	return plan.Reasonf(catalog.PlacementFilesMissing, "the files of %s were not found on %s; %s had them on %s",
 		name, listNodes(c.View, others), c.Key(), origin).
 		Advise("copy or mount them on %s, %s", c.View.NodeName(c.firstByName(others)), then)
 }
 
 func (c *chooser) explainCopying(name string, able []string) state.Reason {
-	return plan.Reasonf(ReasonFilesMissing, "%s has gained files on %s, but they may be incomplete", name, listNodes(c.View, able)).
+	return plan.Reasonf(catalog.PlacementFilesMissing, "%s has gained files on %s, but they may be incomplete", name, listNodes(c.View, able)).
 		Advise("once the copy has finished, run `gitopsctl retry %s`", c.Stack)
 }
 
@@ -107,7 +97,7 @@ func (c *chooser) explainUnmoved(from string, left []state.Volume) state.Reason 
 	}
 	origin := c.View.NodeName(from)
 	target := c.View.NodeName(c.firstByName(c.eligible))
-	why := plan.Reasonf(ReasonDataNotMoved, "%s has to leave %s, which has its data (%s)", c.Key(), origin, state.ListSome(names))
+	why := plan.Reasonf(catalog.PlacementDataNotMoved, "%s has to leave %s, which has its data (%s)", c.Key(), origin, state.ListSome(names))
 	useTarget := "To use what " + target + " has instead, even nothing, run " + strings.Join(forget, " and ")
 	switch {
 	case nodes.IsAbsent(c.View, from):
@@ -146,7 +136,7 @@ func (c *chooser) refer(vol state.Volume) string {
 }
 
 func (c *chooser) explainSuperseded(vol state.Volume) state.Reason {
-	return plan.Reasonf(ReasonSuperseded, "%s on %s is outdated, because its data has moved to another node",
+	return plan.Reasonf(catalog.PlacementSuperseded, "%s on %s is outdated, because its data has moved to another node",
 		vol.Name, c.View.NodeName(vol.Node)).
 		Advise("run the service on that node instead, or run `gitopsctl volume forget %s` to use the outdated files", manifest.ShellWord(data.CopyKey(vol)))
 }

@@ -3,6 +3,7 @@ package machine
 import (
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
@@ -109,7 +110,7 @@ func Misplaced(v *state.View) map[string]state.Reason {
 				continue
 			}
 			example := s.firstByName(holders)
-			reasons[key] = plan.Reasonf(ReasonEmpty, "%s runs on %s, where %s is empty, while %s has files there",
+			reasons[key] = plan.Reasonf(catalog.PlacementEmptyDirectory, "%s runs on %s, where %s is empty, while %s has files there",
 				key, v.NodeName(e.Value.Node), name, listNodes(v, holders)).
 				Advise("add %s to the service to run it on %s, or name %s if it is meant to be empty",
 					s.ConstraintFor(example), v.NodeName(example), v.NodeName(e.Value.Node))

@@ -15,9 +15,6 @@ import (
 // This file keeps an old task running if the new image expects its data at another path. That is known only after the
 // pull, so it cannot hold the revision. Data on a VOLUME is exclusive, so the new task is prepared but not started.
 
-// ReasonImageMovedData is given while an update waits because its image declares other VOLUME paths.
-const ReasonImageMovedData = "data.image-moved"
-
 // FindMovedImageData returns a prepared task that would not find the data of its predecessor, and why.
 func FindMovedImageData(v *state.View, stack *state.Stack, key string, svc *state.Service) (rollout.Task, string) {
 	_, isPreview := state.ParentSource(stack.Source)

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
@@ -24,7 +25,7 @@ import (
 // hasStarted reports whether a container of the task has ever run.
 func hasStarted(t *rollout.Task) bool {
 	r := &t.Report
-	exited := r.Ended.ID != "" || r.Reason.ID == converge.ReasonExit || r.Phase == state.PhaseComplete
+	exited := r.Ended.ID != "" || r.Reason.ID == catalog.TaskExited || r.Phase == state.PhaseComplete
 	return exited || r.Running() || !t.Done.IsZero() || (r.Phase == state.PhaseWaiting && converge.HasBegun(*r))
 }
 
@@ -222,7 +223,7 @@ func MustNotDowngrade(v *state.View, key string, svc *state.Service, target *man
 	if target.Update.FailureAction != "" || target.Job() {
 		return false
 	}
-	return svc.Reason.ID == rollout.ReasonMigrating || MayHaveMigrated(v, key, svc) ||
+	return svc.Reason.ID == catalog.RolloutMigrating || MayHaveMigrated(v, key, svc) ||
 		MigratingData(v, svc, []rollout.Slot{{Tasks: deployment.TasksOf(v, key)}}) != ""
 }
 
@@ -236,7 +237,7 @@ func ExplainPause(v *state.View, key string, svc *state.Service) state.Reason {
 		why = why.Restate("%s%s", why.Message, skipped)
 		undo.Why = undo.Why.Restate("%s%s", undo.Why.Message, skipped)
 	}
-	failed := len(svc.Failed) > 0 || why.ID == rollout.ReasonDeadline || why.ID == rollout.ReasonAnalysis
+	failed := len(svc.Failed) > 0 || why.ID == catalog.RolloutDeadline || why.ID == catalog.RolloutAnalysis
 	switch {
 	case svc.Step != state.StepPaused || !failed || target == nil:
 	case IsUndoing(v, key, svc):
@@ -245,7 +246,7 @@ func ExplainPause(v *state.View, key string, svc *state.Service) state.Reason {
 	case undo.Refusal != "":
 		why = notRolledBack(undo.Why)
 		why.Message += ", and " + undo.Refusal
-	case why.ID == rollout.ReasonMigrating:
+	case why.ID == catalog.RolloutMigrating:
 		why = why.Advise("wait, or push a fix")
 	case svc.Bad != "":
 		cause := ""

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/answers"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/images"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
@@ -33,7 +34,7 @@ func NeededUndo(v *state.View, key string, svc *state.Service) *state.Undo {
 		return nil
 	}
 	why := svc.Reason
-	if why.ID == rollout.ReasonMigrating {
+	if why.ID == catalog.RolloutMigrating {
 		why = findErrorPage(v, &v.Tasks.Ref(svc.Failed[0]).Value)
 	}
 	if why.ID == "" {
@@ -151,9 +152,6 @@ func DescribeSetAside(v *state.View, stack string, undo state.Undo) string {
 		state.Count(undo.HostFiles, "host file"), undo.SetAside, v.NodeName(copies[at].Volume.Node)) + coverage
 }
 
-// ReasonSkipped is the note of a deployment that has started a new image on data without a checkpoint.
-const ReasonSkipped = "checkpoint.skipped"
-
 // NoteSkipped returns that note for the current deployment of a stack, or the zero value.
 func NoteSkipped(v *state.View, stack string) state.Reason {
 	var gaps []string
@@ -165,7 +163,7 @@ func NoteSkipped(v *state.View, stack string) state.Reason {
 	if len(gaps) == 0 {
 		return state.Reason{}
 	}
-	return state.Reason{ID: ReasonSkipped, Message: "there is no checkpoint of " + state.ListSome(gaps)}
+	return state.Reason{ID: catalog.CheckpointSkipped, Message: "there is no checkpoint of " + state.ListSome(gaps)}
 }
 
 // MentionSkipped returns the same note as the end of a message, or "".

@@ -5,9 +5,9 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
-	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/team"
@@ -181,7 +181,7 @@ func ExplainNoEligibleNode(v *state.View, spec *state.Spec) state.Reason {
 	if why == "" {
 		return state.Reason{}
 	}
-	return state.Reason{ID: plan.ReasonNoPlace, Message: why}
+	return state.Reason{ID: catalog.TaskUnplaced, Message: why}
 }
 
 // GlobalSlots assigns a slot of a global service to each eligible node: the slot of its task, else the slot whose data it

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -90,24 +91,18 @@ const NodeFaults state.Records[state.Reason] = "fault"
 
 func init() { state.Declare(NodeFaults) }
 
-// ReasonRuntime is given for a node whose container runtime does not answer, and for its tasks.
-const ReasonRuntime = "node.runtime"
-
 // IsRuntimeDown reports whether a node cannot observe its containers, so that its reports are stale. A single node is
 // never marked stuck, and a node of an older version writes no fault.
 func IsRuntimeDown(v *state.View, id string) bool {
 	e := v.Nodes.Ref(id)
 	return e != nil && (e.Value.StuckBy() == state.CauseRuntime ||
-		v.Records.Ref(NodeFaults.OnNode(id).Key(ReasonRuntime)) != nil)
+		v.Records.Ref(NodeFaults.OnNode(id).Key(catalog.NodeRuntime)) != nil)
 }
-
-// ReasonFirewall is given for a node that cannot install its firewall rules or routes.
-const ReasonFirewall = "node.firewall"
 
 // CanConfigureOverlay reports whether all the nodes can apply changes to their network.
 func CanConfigureOverlay(v *state.View, nodes ...string) bool {
 	return !slices.ContainsFunc(nodes, func(id string) bool {
-		return IsRuntimeDown(v, id) || v.Records.Has(NodeFaults.OnNode(id).Key(ReasonFirewall))
+		return IsRuntimeDown(v, id) || v.Records.Has(NodeFaults.OnNode(id).Key(catalog.NodeFirewall))
 	})
 }
 

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/compat/sentence"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -64,10 +65,7 @@ const (
 
 // Reasons that are given for nodes.
 const (
-	ReasonGone      = "node.gone"
-	ReasonHeld      = "node.held"
-	ReasonReturned  = "node.returned"
-	ReasonUnreached = "node.unreached"
+	ReasonReturned = "node.returned"
 )
 
 // isMassFailure reports whether n lost nodes out of all suggest a common cause.
@@ -121,7 +119,7 @@ func Observe(v *state.View, seen []Sighting, now plan.Now) (p plan.Plan, wake ti
 			}
 			e.Value.Stuck, e.Value.StuckCause = sentence.NotReplicating, state.CauseNotReplicating // the node clears it
 			addNodeChange(&p, plan.ActStuck, s.Node, e, state.Reason{
-				ID:      ReasonUnreached,
+				ID:      catalog.NodeUnreached,
 				Message: v.NodeName(s.Node) + " gets no new tasks: " + StuckMessage(e.Value.Stuck),
 			})
 		}
@@ -146,7 +144,7 @@ func Observe(v *state.View, seen []Sighting, now plan.Now) (p plan.Plan, wake ti
 		e, _ := v.Nodes.Get(s.Node)
 		e.Value.Gone = &state.Gone{Since: now.Log, Incarnation: s.Incarnation, Held: held}
 		e.Value.Unheard = false
-		why := plan.Reasonf(ReasonGone, "%s is unreachable", v.NodeName(s.Node))
+		why := plan.Reasonf(catalog.NodeGone, "%s is unreachable", v.NodeName(s.Node))
 		if s.Presence == PresenceLeft {
 			why.Message = fmt.Sprintf("the agent on %s was stopped and did not return within %s",
 				v.NodeName(s.Node), LeftGrace)
@@ -160,7 +158,7 @@ func Observe(v *state.View, seen []Sighting, now plan.Now) (p plan.Plan, wake ti
 				g.Held = true
 				e.Value.Gone = &g
 				addNodeChange(&p, plan.ActGone, id, e, withHoldNotice(v, id, true, state.Reason{
-					ID:      ReasonGone,
+					ID:      catalog.NodeGone,
 					Message: v.NodeName(id) + " is also unreachable",
 				}))
 			}
@@ -174,7 +172,7 @@ func withHoldNotice(v *state.View, id string, held bool, why state.Reason) state
 	if !held {
 		return why
 	}
-	return plan.Reasonf(ReasonHeld,
+	return plan.Reasonf(catalog.NodeHeld,
 		"%s. Several nodes failed at once, so their tasks are not rescheduled: bring them back, "+
 			"or run `gitopsctl node confirm-gone %s` if the node is down",
 		why.Message, v.NodeName(id))

@@ -8,9 +8,6 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// ReasonOvercommitted is the reason ID for a node whose tasks reserve more than it has.
-const ReasonOvercommitted = "node.overcommitted"
-
 // The resources that every node has. Generic ones go by their own names.
 const (
 	cpus   = "CPUs"

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
@@ -52,12 +53,12 @@ func holdNameOf(t *state.Task) string { return state.HoldName(t.Stack, "run:"+pa
 // run the service's own program. It returns nil if the service is not stopped, or another task has such a hold.
 func HoldForOneOff(v *state.View, t *state.Task) state.Item {
 	holds := deployment.HoldsOn(v, t.Stack, t.Service)
-	isTaken := slices.ContainsFunc(holds, func(h state.Hold) bool { return h.Reason.ID == converge.ReasonOneOff })
+	isTaken := slices.ContainsFunc(holds, func(h state.Hold) bool { return h.Reason.ID == catalog.TaskOneOff })
 	if len(holds) == 0 || isTaken || hasLiveTask(v, t.Key()) {
 		return nil
 	}
 	return state.Item{state.Holds.Set(holdNameOf(t), state.Hold{
-		Reason:  plan.Reasonf(converge.ReasonOneOff, "stopped until the command in %s ends", t.ID),
+		Reason:  plan.Reasonf(catalog.TaskOneOff, "stopped until the command in %s ends", t.ID),
 		Targets: []state.HoldTarget{{Service: t.Service}},
 	})}
 }
@@ -85,13 +86,13 @@ func EndOneOffs(v *state.View, ended string, now time.Time) (items []state.Item,
 			items = append(items, plan.DeleteTask(v, id, e.Version))
 		case isOver && t.Desired != state.DesiredStop:
 			t.Desired = state.DesiredStop
-			t.StopWhy = plan.Reasonf(converge.ReasonOneOff, "its command has ended")
+			t.StopWhy = plan.Reasonf(catalog.TaskOneOff, "its command has ended")
 			items = append(items, state.Item{state.Put(id, e.Version, t)})
 		}
 	}
 	for name, e := range state.Holds.All(v) { // a restore or the removal of a node also deletes tasks
 		stack, task, _ := strings.Cut(name, "/run:")
-		if e.Value.Reason.ID == converge.ReasonOneOff && !v.Tasks.Has(stack+"/"+task) {
+		if e.Value.Reason.ID == catalog.TaskOneOff && !v.Tasks.Has(stack+"/"+task) {
 			items = append(items, state.Item{state.Holds.Delete(name, e.Version)})
 		}
 	}

@@ -216,7 +216,7 @@ func findRunningTask(v *state.View, key string) string {
 // cause, and the task of a migration must not be interrupted.
 func hasStalled(svc *state.Service) bool {
 	isWaiting := svc.Reason.Is(catalog.ClassResumes|catalog.ClassStep|catalog.ClassUnplaced) ||
-		svc.Reason.ID == rollout.ReasonMigrating
+		svc.Reason.ID == catalog.RolloutMigrating
 	return svc.Step == state.StepPaused && !isWaiting
 }
 

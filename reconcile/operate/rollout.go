@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/builds"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/images"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
@@ -130,7 +131,7 @@ func RollBackStack(v *state.View, stack *state.Stack, to state.Applied, message 
 		switch {
 		case isWritten:
 			continue
-		case keepsSpec && deployment.HasFailed(&svc) && svc.Reason.ID != rollout.ReasonMigrating && svc.Bad == "":
+		case keepsSpec && deployment.HasFailed(&svc) && svc.Reason.ID != catalog.RolloutMigrating && svc.Bad == "":
 			deployment.Restart(&svc, now)
 		case isRepeated && svc.Bad == rel.Value.Services[key[len(stack.Name)+1:]] && svc.Bad != "": // now perhaps with its data
 			rollout.Retry(&svc)
@@ -144,7 +145,7 @@ func RollBackStack(v *state.View, stack *state.Stack, to state.Applied, message 
 		stack.Wanted.Trigger = state.Trigger{}
 	}
 	deployment.Follow(stack, to, now)
-	stack.Pinned = &state.Reason{ID: plan.ReasonPinned, Message: message}
+	stack.Pinned = &state.Reason{ID: catalog.StackPinned, Message: message}
 	return item
 }
 
@@ -184,12 +185,12 @@ func RestartDelay(v *state.View, stack state.Stack, svc state.Service) state.Rea
 	case target == nil:
 		return state.Reason{}
 	case svc.Hold != "":
-		return plan.Reasonf(rollout.ReasonDependency, "it is stopped, or held by a volume operation")
+		return plan.Reasonf(catalog.ReasonDependsOn, "it is stopped, or held by a volume operation")
 	}
 	return dependency.Stack{View: v, Stack: &stack}.HoldReason(&svc, target)
 }
 
-// ApproveImageData returns the changes that end a stack's waits with [migration.ReasonImageMovedData].
+// ApproveImageData returns the changes that end a stack's waits with [catalog.DataImageMoved].
 func ApproveImageData(v *state.View, stack *state.Stack) (item state.Item) {
 	for key, e := range v.Services.Below(stack.Name + "/") {
 		if t, problem := migration.FindMovedImageData(v, stack, key, &e.Value); problem != "" {

@@ -11,27 +11,9 @@ import (
 
 // The reasons that several packages give or read. Each of the others is declared with the code that gives it.
 const (
-	ReasonRevision    = "revision"             // a revision is being deployed
-	ReasonPruned      = "prune"                // the stack or service has left Git
-	ReasonRender      = "render.failed"        // the files of a stack or source are invalid
-	ReasonSuspended   = "stack.suspended"      // a suspension keeps the stack from following Git
-	ReasonPinned      = "stack.pinned"         // a manual rollback does
-	ReasonApproval    = "stack.approval"       // a change of the stack waits for approval
-	ReasonWindow      = "stack.window"         // it waits for a sync window, or approval
-	ReasonWaiting     = "stack.waiting"        // it waits for a service or stack that changes with it
-	ReasonTied        = "stack.tied"           // that stack has failed, or is not being deployed
-	ReasonProgress    = "rollout.progress"     // a rollout is in progress
-	ReasonDone        = "rollout.done"         // it has succeeded
-	ReasonRolledBack  = "rollout.rolledback"   // it was undone
-	ReasonRollingBack = "rollout.rolling-back" // the stable release does not serve again yet
-	ReasonRouteErrors = "route.errors"         // a route answers almost only with errors
-	ReasonNoPlace     = "task.unplaced"        // a task fits on no node
-	ReasonNodeGone    = "task.node-gone"       // its node is gone
-	ReasonDisplaced   = "task.displaced"       // it may not stay on its node
-	ReasonRebalanced  = "task.rebalanced"      // it moves for a more even spread
-	ReasonPreempted   = "task.preempted"       // it stops for one of higher priority
-	ReasonStopped     = "task.stopped"         // it is no job, but exited with code 0 and is not restarted
-	ReasonJobFailed   = "job.failed"           // a run of a job has failed
+	ReasonDisplaced  = "task.displaced"  // it may not stay on its node
+	ReasonRebalanced = "task.rebalanced" // it moves for a more even spread
+	ReasonPreempted  = "task.preempted"  // it stops for one of higher priority
 )
 
 // TimeLayout formats times in messages.
@@ -71,7 +53,4 @@ func AwaitsData(why state.Reason) bool { return why.Is(catalog.ClassData) }
 func ShortCommit(r manifest.Revision) string { return r.Commit[:min(8, len(r.Commit))] }
 
 // InPlaceReason is the reason for an update that restarts nothing.
-var InPlaceReason = state.Reason{ID: ReasonRevision, Message: "in place: no task restarts"}
-
-// ReasonCrowded is the note about replicas that share a node needlessly.
-const ReasonCrowded = "placement.crowded"
+var InPlaceReason = state.Reason{ID: catalog.ReasonRevision, Message: "in place: no task restarts"}

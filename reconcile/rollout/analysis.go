@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -123,7 +124,7 @@ func evaluateAnalysis(step []manifest.Metric, list []state.Metric) (Finding, sta
 		why := func(what string, n, limit int) state.Reason {
 			summary := fmt.Sprintf("%d of %d measurements %s", n, of.Count, what)
 			return state.Reason{
-				ID:      ReasonAnalysis,
+				ID:      catalog.RolloutAnalysis,
 				Message: fmt.Sprintf("analysis %s: %s (limit %d): %s", of.Name, summary, limit, m.Last),
 				Cause:   state.Cause{Summary: summary},
 			}

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/internal/transition"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -289,7 +290,7 @@ func (m *machine) keepStableServing(slot Slot, cur *Task, old []*Task) bool {
 	if slices.ContainsFunc(old, hasOldValues) && m.in.MayRunStable != nil && m.in.MayRunStable(slot.Number) {
 		getsTraffic := func(t *Task) bool { return t == nil || !slices.Contains(svc.Aside, t.Spec) }
 		idle := slices.DeleteFunc(append(slices.Clone(old), cur), getsTraffic)
-		m.stop(slot, idle, state.Reason{ID: ReasonSuperseded, Message: "will be recreated once the previous version has its new secret"})
+		m.stop(slot, idle, state.Reason{ID: catalog.TaskSuperseded, Message: "will be recreated once the previous version has its new secret"})
 		return true
 	}
 	var serves *Task
@@ -309,13 +310,13 @@ func (m *machine) keepStableServing(slot Slot, cur *Task, old []*Task) bool {
 			for i := range live {
 				if t := &live[i]; slices.Contains(svc.Aside, t.Spec) {
 					m.stop(slot, []*Task{t}, state.Reason{
-						ID:      ReasonSuperseded,
+						ID:      catalog.TaskSuperseded,
 						Message: "will be recreated once the previous version serves its slot again",
 					})
 				}
 			}
 		}
-		why := plan.Reasonf(ReasonMissing, "%s serves traffic until the switch to the new version", svc.StableRevision)
+		why := plan.Reasonf(catalog.TaskMissing, "%s serves traffic until the switch to the new version", svc.StableRevision)
 		m.addMove(Move{
 			Verb: Make,
 			Slot: slot.Number,

@@ -3,6 +3,7 @@ package rollout
 import (
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -12,7 +13,7 @@ import (
 
 // isUpdateDelayed reports whether a task of the target could not start now, because of another service.
 func (in *Input) isUpdateDelayed() bool {
-	return in.Gate.ID != "" || in.Hold.ID == ReasonDependency || in.Hold.ID == converge.ReasonDependedOn
+	return in.Gate.ID != "" || in.Hold.ID == catalog.ReasonDependsOn || in.Hold.ID == catalog.DependsOnFailed
 }
 
 // needsDeployed reports whether a slot without a running task gets the deployed version instead of the target.
@@ -21,7 +22,7 @@ func (m *machine) needsDeployed(slot Slot) bool {
 	isPaused := svc.Step == state.StepPaused && !Awaits(svc.Reason) || svc.Halted != nil
 	followsBackup := slices.ContainsFunc(slot.Tasks, func(t Task) bool { return t.Backup != "" && m.isDeployed(&t) })
 	isDue := isPaused && (slot.LostSpec == svc.Stable || followsBackup)
-	if m.in.Hold.ID == ReasonPolicy { // no further slot gets a denied version
+	if m.in.Hold.ID == catalog.PolicyDenied { // no further slot gets a denied version
 		isDue = slot.LostSpec != svc.Target && !slices.ContainsFunc(slot.Tasks, func(t Task) bool { return t.Spec == svc.Target })
 	}
 	if m.in.isUpdateDelayed() {
@@ -45,13 +46,13 @@ func (m *machine) fillSlot(slot Slot) {
 		Slot:  slot.Number,
 		Ready: stoppingTask(slot.Tasks) != nil && !m.policy.StartFirst,
 		Held:  slot.Held,
-		Why:   state.Reason{ID: ReasonMissing, Message: "the slot has no task"},
+		Why:   state.Reason{ID: catalog.TaskMissing, Message: "the slot has no task"},
 	}
 	isUpdate := m.in.MayRunStable != nil && slot.Held == nil
 	switch {
 	case m.needsDeployed(slot):
 		move.Held = &state.Kept{Spec: svc.Stable, Revision: svc.StableRevision}
-	case isUpdate && m.in.Hold.ID == ReasonDependency && m.mayBeStoppedForUpdate():
+	case isUpdate && m.in.Hold.ID == catalog.ReasonDependsOn && m.mayBeStoppedForUpdate():
 		return
 	case m.dataHolder != nil:
 		move.Ready = true
@@ -69,7 +70,7 @@ func (m *machine) withdrawGated(slot Slot, cur *Task, old []*Task) bool {
 	if !isGated || cur.IsUnheard || !cur.Done.IsZero() || converge.HasBegun(cur.Report) || !m.needsDeployed(slot) {
 		return false
 	}
-	m.stop(slot, []*Task{cur}, state.Reason{ID: ReasonSuperseded, Message: "cannot start, so the deployed version runs instead"})
+	m.stop(slot, []*Task{cur}, state.Reason{ID: catalog.TaskSuperseded, Message: "cannot start, so the deployed version runs instead"})
 	return true
 }
 
@@ -98,7 +99,7 @@ func (m *machine) isLeftFromBackup(slot Slot, t *Task) bool {
 	if t.Backup == "" || t.Desired != state.DesiredReady {
 		return false
 	}
-	mayRunLater := m.in.Hold.ID == ReasonDependency && m.isDeployed(t) && m.in.MayRunStable != nil && m.in.MayRunStable(slot.Number)
+	mayRunLater := m.in.Hold.ID == catalog.ReasonDependsOn && m.isDeployed(t) && m.in.MayRunStable != nil && m.in.MayRunStable(slot.Number)
 	return !mayRunLater
 }
 

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/internal/transition"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -16,7 +17,7 @@ func (m *machine) updateStep() {
 	svc := &m.out.Service
 	if !m.isActive() {
 		m.recoverFromPause()
-		if m.in.Away.ID == ReasonAway && hasUnreachedSlot(m.in.Slots) && m.isPausedForStop() {
+		if m.in.Away.ID == catalog.TaskNodeAwaited && hasUnreachedSlot(m.in.Slots) && m.isPausedForStop() {
 			m.pause(m.in.Away) // a slot that is down until an operator acts matters more
 		}
 		return
@@ -48,7 +49,7 @@ func (m *machine) updateStep() {
 		}
 		return
 	}
-	if m.in.Away.ID == ReasonLease { // the lease expires within seconds
+	if m.in.Away.ID == catalog.TaskLeaseAwaited { // the lease expires within seconds
 		return
 	}
 	if hasUnreachedSlot(m.in.Slots) {
@@ -66,7 +67,7 @@ func (m *machine) updateStep() {
 // says nothing about the new version, so the update may resume.
 func (m *machine) isPausedForStop() bool {
 	svc := &m.out.Service
-	if svc.Step != state.StepPaused || svc.Reason.ID != ReasonDeadline || svc.Bad != "" {
+	if svc.Step != state.StepPaused || svc.Reason.ID != catalog.RolloutDeadline || svc.Bad != "" {
 		return false
 	}
 	waiting := 0
@@ -88,7 +89,7 @@ func (m *machine) recoverFromPause() {
 	if m.out.Service.Step != state.StepPaused || tries || m.hasWorkLeft() {
 		return
 	}
-	if awaitsNode := m.in.Away.ID == ReasonLease || hasUnreachedSlot(m.in.Slots); awaitsNode || m.hasRunningJob() {
+	if awaitsNode := m.in.Away.ID == catalog.TaskLeaseAwaited || hasUnreachedSlot(m.in.Slots); awaitsNode || m.hasRunningJob() {
 		return
 	}
 	if m.isBefore(m.in.ProvenAt) {
@@ -176,7 +177,7 @@ func (m *machine) hasSurplusTasks() bool {
 // blockedReason returns why the rollout cannot continue. After a policy denial, replacements in
 // progress finish first.
 func (m *machine) blockedReason() state.Reason {
-	begun := m.in.Hold.ID == ReasonPolicy && (m.busy > 0 || len(m.out.Moves) > 0)
+	begun := m.in.Hold.ID == catalog.PolicyDenied && (m.busy > 0 || len(m.out.Moves) > 0)
 	if isExternalCause(m.in.Hold) && m.outdated > 0 && !begun {
 		return m.in.Hold
 	}

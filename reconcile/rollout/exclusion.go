@@ -3,6 +3,7 @@ package rollout
 import (
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -20,13 +21,10 @@ const (
 	ExcludeService
 )
 
-// ReasonDataAwaited is reported by a node that delays a task until another task releases its data.
-const ReasonDataAwaited = "task.data-awaited"
-
 // AwaitsData reports whether the task's node delays its start until another task has stopped.
 func (t *Task) AwaitsData() bool {
 	return t.Desired == state.DesiredRun && t.Report.Phase == state.PhaseWaiting &&
-		t.Report.Reason.ID == ReasonDataAwaited
+		t.Report.Reason.ID == catalog.TaskDataAwaited
 }
 
 // SkipOverlappingSteps ends the canary or blue-green steps that would run old and new tasks on

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -53,7 +54,7 @@ func (m *machine) evaluateFailures() {
 		return
 	case m.awaitsMigration():
 		svc.Reason = explainMigration(svc.Reason, m.in.Migrating())
-	case m.in.Hold.ID == state.ReasonExpired: // the failure says nothing about the new version
+	case m.in.Hold.ID == catalog.SecretStoreExpired: // the failure says nothing about the new version
 		svc.Reason = m.in.Hold
 		svc.Failed = nil
 		svc.Metrics = nil
@@ -61,7 +62,7 @@ func (m *machine) evaluateFailures() {
 		m.out.Rollback = true
 		return
 	case held:
-		svc.Reason.ID = converge.ReasonDependedOn // resumes when the dependency recovers
+		svc.Reason.ID = catalog.DependsOnFailed // resumes when the dependency recovers
 	}
 	m.pause(svc.Reason)
 }
@@ -77,7 +78,7 @@ func (m *machine) checkRolloutDeadline() bool {
 	if m.isBefore(svc.Started.Add(limit.Std())) {
 		return false
 	}
-	svc.Reason = plan.Reasonf(ReasonDeadline, "the rollout did not finish within its deadline of %s", limit)
+	svc.Reason = plan.Reasonf(catalog.RolloutDeadline, "the rollout did not finish within its deadline of %s", limit)
 	return true
 }
 
@@ -148,7 +149,7 @@ func (m *machine) checkTask(t *Task) (state.Reason, bool) {
 	watched := t.Done.IsZero() || m.in.Now.Before(m.startOf(t, t.Done).Add(m.policy.Monitor.Std()))
 	if watched || m.canary || m.in.Target.Job() || !m.isAdopted(t) {
 		// As in SwarmKit, exit code 0 is a failure for a task that must always run.
-		exited := watched && t.Report.Ended.ID == converge.ReasonExit &&
+		exited := watched && t.Report.Ended.ID == catalog.TaskExited &&
 			m.in.Target.Restart.Condition == manifest.RestartAny
 		bad := t.Report.Failures > 0 || exited
 		if m.in.Target.Job() { // a job may retry
@@ -156,15 +157,15 @@ func (m *machine) checkTask(t *Task) (state.Reason, bool) {
 		} else if m.isAdopted(t) { // earlier failures do not count
 			isNewlyReady := !t.Done.Before(m.in.Service.Started) // as after a refusal
 			bad = t.Report.Health == state.HealthUnhealthy ||
-				isNewlyReady && !t.Report.Ready() && t.Report.Ended.ID == converge.ReasonExit && t.Report.ExitCode != 0
+				isNewlyReady && !t.Report.Ready() && t.Report.Ended.ID == catalog.TaskExited && t.Report.ExitCode != 0
 		}
 		if bad || t.Report.Phase == state.PhaseFailed {
 			why := cmp.Or(t.Report.Reason, t.Report.Ended) // the task may already run again
 			if why.Message == "" {
-				why = state.Reason{ID: ReasonFailed, Message: fmt.Sprintf("exit code %d", t.Report.ExitCode)}
+				why = state.Reason{ID: catalog.RolloutFailed, Message: fmt.Sprintf("exit code %d", t.Report.ExitCode)}
 			}
 			if t.Report.Phase == state.PhaseFailed && isExternalCause(why) { // a failed task does not resume by itself
-				why.ID = ReasonFailed
+				why.ID = catalog.RolloutFailed
 			}
 			return t.blame(why.ID, ": ").Quote(why), true
 		}
@@ -176,14 +177,14 @@ func (m *machine) checkTask(t *Task) (state.Reason, bool) {
 	}
 	retrying := t.Report.Failures > 0 && t.Report.Phase != state.PhaseComplete && t.Desired == state.DesiredRun
 	if m.in.Target.Job() && retrying && m.isOverdue(t) {
-		return t.blame(ReasonDeadline, fmt.Sprintf(" failed %s and did not complete within %s (progressDeadline): ",
+		return t.blame(catalog.RolloutDeadline, fmt.Sprintf(" failed %s and did not complete within %s (progressDeadline): ",
 			state.Count(t.Report.Failures, "time"), m.policy.Deadline)).Quote(cmp.Or(t.Report.Reason, t.Report.Ended)), true
 	}
 	if !t.Done.IsZero() {
 		return state.Reason{}, false
 	}
 	if t.Desired == state.DesiredRun && !t.Report.Ready() && !m.awaitsImage(t) && m.isOverdue(t) {
-		why := t.blame(ReasonDeadline, fmt.Sprintf(" did not become healthy within %s (progressDeadline)", m.policy.Deadline))
+		why := t.blame(catalog.RolloutDeadline, fmt.Sprintf(" did not become healthy within %s (progressDeadline)", m.policy.Deadline))
 		if t.Report.Reason.Message != "" {
 			why.Message += ": "
 			why = why.Quote(t.Report.Reason)

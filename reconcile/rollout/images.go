@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 )
 
 // This file keeps a slow or unavailable registry from failing a rollout.
@@ -16,7 +16,7 @@ const silentPullLimit = time.Hour
 // IsPulling reports whether a task that has never been ready is downloading an image, or waiting for its registry.
 func (t *Task) IsPulling() bool {
 	id := t.Report.Reason.ID
-	return (id == state.ReasonPulling || id == state.ReasonRegistry) && t.Done.IsZero() && !t.Report.HasEnded()
+	return (id == catalog.ImagePulling || id == catalog.ImageRegistry) && t.Done.IsZero() && !t.Report.HasEnded()
 }
 
 // awaitsImage reports whether a task is exempt from its progress deadline, because its image has not arrived. If the
@@ -25,9 +25,9 @@ func (m *machine) awaitsImage(t *Task) bool {
 	if !t.IsPulling() || !mayAwaitImages(&m.in) {
 		return false
 	}
-	if t.Report.Reason.ID == state.ReasonRegistry {
+	if t.Report.Reason.ID == catalog.ImageRegistry {
 		if m.isOverdue(t) {
-			m.blocked = t.blame(state.ReasonRegistry, " is waiting for its registry, and continues by itself: ").Quote(t.Report.Reason)
+			m.blocked = t.blame(catalog.ImageRegistry, " is waiting for its registry, and continues by itself: ").Quote(t.Report.Reason)
 		}
 		return true
 	}
@@ -42,5 +42,5 @@ func mayAwaitImages(in *Input) bool {
 // awaitsRegistry reports whether a new task of the slot cannot get its image now.
 func awaitsRegistry(slot Slot) bool {
 	cur, _ := splitCurrent(slot.Tasks)
-	return cur != nil && cur.IsPulling() && cur.Report.Reason.ID == state.ReasonRegistry
+	return cur != nil && cur.IsPulling() && cur.Report.Reason.ID == catalog.ImageRegistry
 }

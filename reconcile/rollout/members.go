@@ -3,6 +3,7 @@ package rollout
 import (
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -46,7 +47,7 @@ func (m *machine) awaitsLostMember(slot Slot, busy int) bool {
 	if lost == 0 || limit == 0 || lost+busy < limit || !mayServe(slot.Tasks) {
 		return false
 	}
-	if lost >= limit && m.in.Away.ID != ReasonLease { // a lease expires within seconds
+	if lost >= limit && m.in.Away.ID != catalog.TaskLeaseAwaited { // a lease expires within seconds
 		m.blocked = m.in.Away
 	}
 	return true
@@ -76,7 +77,7 @@ func (m *machine) awaitsUnreadyMember(cur *Task) bool {
 		return m.in.HasStaleMember
 	}
 	if m.isOverdue(cur) {
-		m.blocked = cur.blame(ReasonDisruption, " cannot start: the old task keeps serving while "+down.ID+" is not ready")
+		m.blocked = cur.blame(catalog.RolloutDisruption, " cannot start: the old task keeps serving while "+down.ID+" is not ready")
 	}
 	return true
 }

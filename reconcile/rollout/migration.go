@@ -3,7 +3,7 @@ package rollout
 import (
 	"slices"
 
-	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/internal/transition"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -12,7 +12,7 @@ import (
 // This file pauses a failing rollout while a new task may be migrating data.
 
 // HasCrashed reports whether an attempt of a task has failed or exited.
-func HasCrashed(r *state.Report) bool { return r.Failures > 0 || r.Ended.ID == converge.ReasonExit }
+func HasCrashed(r *state.Report) bool { return r.Failures > 0 || r.Ended.ID == catalog.TaskExited }
 
 func (m *machine) awaitsMigration() bool {
 	return m.policy.FailureAction != manifest.ActionRollback && !m.in.Target.Job() && m.in.isMigrating()
@@ -22,7 +22,7 @@ func (in *Input) isMigrating() bool { return in.Migrating != nil && in.Migrating
 
 // explainMigration turns the reason of a failure into that of the pause.
 func explainMigration(failure state.Reason, data string) state.Reason {
-	failure.ID = ReasonMigrating
+	failure.ID = catalog.RolloutMigrating
 	return failure.Restate("%s; the new version keeps running, because it may be migrating %s", failure.Message, data)
 }
 
@@ -30,7 +30,7 @@ func explainMigration(failure state.Reason, data string) state.Reason {
 // unless the migration has crashed: that failure then counts at once.
 func resumeAfterMigration(in Input) state.Service {
 	svc := in.Service
-	if svc.Step != state.StepPaused || svc.Reason.ID != ReasonMigrating || in.isMigrating() {
+	if svc.Step != state.StepPaused || svc.Reason.ID != catalog.RolloutMigrating || in.isMigrating() {
 		return svc
 	}
 	hasTask := func(is func(*state.Report) bool) bool {

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -81,7 +82,7 @@ func (m *machine) dropStoppedLocally(slot Slot) (found bool) {
 		t := &slot.Tasks[i]
 		isKeptStopped := t.Report.Phase == state.PhaseWaiting && t.Report.Reason.ID == state.LocalStop{}.Reason().ID
 		if isKeptStopped && t.Outdated && t.Desired == state.DesiredRun && !m.in.Dry {
-			m.stop(slot, []*Task{t}, state.Reason{ID: ReasonSuperseded, Message: "its service changed while it was stopped"})
+			m.stop(slot, []*Task{t}, state.Reason{ID: catalog.TaskSuperseded, Message: "its service changed while it was stopped"})
 			found = true
 		}
 	}
@@ -272,11 +273,11 @@ func (m *machine) recordCause(t *Task) {
 	switch {
 	case !m.isActive() || svc.Reason.ID != "":
 	case t.Done.IsZero() && converge.Gated(why): // resumes when the dependency recovers
-		svc.Reason = t.blame(converge.ReasonDependedOn, " ").Quote(why)
+		svc.Reason = t.blame(catalog.DependsOnFailed, " ").Quote(why)
 	case t.Done.IsZero():
-		svc.Reason = t.blame(ReasonDeadline, " is not healthy: ").Quote(why)
+		svc.Reason = t.blame(catalog.RolloutDeadline, " is not healthy: ").Quote(why)
 	default:
-		svc.Reason = t.blame(ReasonDeadline, " is no longer healthy: ").Quote(why)
+		svc.Reason = t.blame(catalog.RolloutDeadline, " is no longer healthy: ").Quote(why)
 	}
 }
 
@@ -328,7 +329,7 @@ func (m *machine) continueReplacement(slot Slot, cur *Task, old []*Task) {
 			case svc.Step != state.StepDone || svc.Reason.ID != "": // the rollout reports it
 			case m.isBefore(end):
 			default:
-				svc.Reason = cur.blame(ReasonLeaving, " is waiting for "+last.ID+", which has not stopped")
+				svc.Reason = cur.blame(catalog.TaskLeavingAwaited, " is waiting for "+last.ID+", which has not stopped")
 			}
 		}
 	case cur.AwaitsData() && len(old) > 0:
@@ -339,7 +340,7 @@ func (m *machine) continueReplacement(slot Slot, cur *Task, old []*Task) {
 		m.stop(slot, old, state.Reason{ID: ReasonUpdate, Message: "replaced by " + cur.ID})
 	default:
 		m.stop(slot, m.neverReady(old), state.Reason{
-			ID:      ReasonSuperseded,
+			ID:      catalog.TaskSuperseded,
 			Message: "never became ready; replaced by " + cur.ID,
 		})
 	}
@@ -359,7 +360,7 @@ func (m *machine) takeDisruption(slot Slot, cur *Task) bool {
 		return true
 	}
 	if m.isOverdue(cur) {
-		m.blocked = cur.blame(ReasonDisruption, " cannot start: stopping the old task would exceed the disruption budget")
+		m.blocked = cur.blame(catalog.RolloutDisruption, " cannot start: stopping the old task would exceed the disruption budget")
 	}
 	return false
 }
@@ -374,7 +375,7 @@ func (m *machine) awaitsGate(cur *Task) bool {
 		return false
 	}
 	if m.isOverdue(cur) {
-		m.blocked = cur.blame(converge.ReasonDependedOn, " cannot start, so the old task keeps serving: ").Quote(gate)
+		m.blocked = cur.blame(catalog.DependsOnFailed, " cannot start, so the old task keeps serving: ").Quote(gate)
 	}
 	return true
 }
@@ -385,7 +386,7 @@ func (m *machine) failAfter(t *Task, end time.Time, format string, args ...any) 
 	if !m.isBefore(end) && m.isActive() && !slices.Contains(svc.Failed, t.ID) {
 		svc.Failed = append(slices.Clone(svc.Failed), t.ID)
 		slices.Sort(svc.Failed)
-		svc.Reason = t.blame(ReasonDeadline, " "+strings.TrimSuffix(fmt.Sprintf(format, args...), ": "))
+		svc.Reason = t.blame(catalog.RolloutDeadline, " "+strings.TrimSuffix(fmt.Sprintf(format, args...), ": "))
 		m.wakeAt(m.in.Now)
 	}
 }
@@ -415,10 +416,10 @@ func (m *machine) startReplacement(slot Slot) {
 	paused := m.out.Service.Step == state.StepPaused && !m.in.Unplaced
 	if m.in.Hold.ID != "" || paused || m.out.Service.Step == state.StepDone {
 		// A slot of a deployed service that is left with a superseded task is down. It is healed like an empty one.
-		isDown := !slices.ContainsFunc(old, func(t *Task) bool { return t.Gate.ID != ReasonSuperseded })
+		isDown := !slices.ContainsFunc(old, func(t *Task) bool { return t.Gate.ID != catalog.TaskSuperseded })
 		isDown = isDown || len(old) == 1 && m.isLeftFromBackup(slot, old[0])
-		if isDown && m.in.Service.Stable != "" && !m.in.Target.Job() && m.in.Hold.ID != ReasonPolicy {
-			m.stop(slot, old, state.Reason{ID: ReasonSuperseded, Message: "superseded before it started"})
+		if isDown && m.in.Service.Stable != "" && !m.in.Target.Job() && m.in.Hold.ID != catalog.PolicyDenied {
+			m.stop(slot, old, state.Reason{ID: catalog.TaskSuperseded, Message: "superseded before it started"})
 		}
 		return
 	}
@@ -441,12 +442,12 @@ func (m *machine) startReplacement(slot Slot) {
 		})
 	}
 	if m.in.Target.Job() {
-		m.stop(slot, old, plan.Reasonf(ReasonSuperseded, "superseded by a new run for %s", m.in.Service.Revision))
+		m.stop(slot, old, plan.Reasonf(catalog.TaskSuperseded, "superseded by a new run for %s", m.in.Service.Revision))
 		return
 	}
-	m.stop(slot, m.neverReady(old), state.Reason{ID: ReasonSuperseded, Message: "never became ready"})
+	m.stop(slot, m.neverReady(old), state.Reason{ID: catalog.TaskSuperseded, Message: "never became ready"})
 	m.stop(slot, redundantTasks(old, m.in.Service.Aside), state.Reason{
-		ID:      ReasonSuperseded,
+		ID:      catalog.TaskSuperseded,
 		Message: "another task of the slot serves until it is replaced",
 	})
 }
@@ -469,7 +470,7 @@ func (m *machine) awaitStoppingTasks(slot Slot) {
 	if len(who) == 0 { // this plan stops the surplus tasks
 		return
 	}
-	why := plan.OfTask(who[0], plan.Reasonf(ReasonLeaving, "slot %d is waiting for one of these tasks to stop: %s",
+	why := plan.OfTask(who[0], plan.Reasonf(catalog.TaskLeavingAwaited, "slot %d is waiting for one of these tasks to stop: %s",
 		slot.Number, strings.Join(who, ", ")))
 	svc := &m.out.Service
 	failed := len(svc.Failed) > len(m.in.Service.Failed) // a new failure keeps its reason for the next decision

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -28,7 +28,7 @@ func (m *machine) doubtRestartedPods() {
 		for k := range slot.Tasks {
 			t := &slot.Tasks[k]
 			end := t.Since.Add(m.policy.Monitor.Std())
-			isLooping := t.Report.Reason.ID == converge.ReasonCrashLoop
+			isLooping := t.Report.Reason.ID == catalog.TaskCrashLoop
 			if !m.isRestartedPod(t) || !t.Report.Ready() || !m.in.Now.Before(end) && !isLooping {
 				continue
 			}
@@ -49,6 +49,6 @@ func (m *machine) checkRestartedPod(t *Task) (state.Reason, bool) {
 	if t.Report.Ready() || !m.isOverdue(t) {
 		return state.Reason{}, false
 	}
-	return t.blame(ReasonDeadline, fmt.Sprintf(" restarted and did not stay ready within %s (progressDeadline): ",
+	return t.blame(catalog.RolloutDeadline, fmt.Sprintf(" restarted and did not stay ready within %s (progressDeadline): ",
 		m.policy.Deadline)).Quote(cmp.Or(t.Report.Reason, t.Report.Ended)), true
 }

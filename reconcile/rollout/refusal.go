@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
-	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/internal/transition"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -25,8 +24,8 @@ func resumeAfterRefusal(in Input) state.Service {
 	for _, slot := range in.Slots {
 		switch cur, _ := splitCurrent(slot.Tasks); {
 		case cur == nil || !slices.Contains(svc.Failed, cur.ID):
-		case cur.Report.Ended.ID == converge.ReasonExit && cur.Report.ExitCode != 0: // the pause has another cause now
-			svc.Reason = cur.blame(converge.ReasonExit, ": ").Quote(cur.Report.Ended)
+		case cur.Report.Ended.ID == catalog.TaskExited && cur.Report.ExitCode != 0: // the pause has another cause now
+			svc.Reason = cur.blame(catalog.TaskExited, ": ").Quote(cur.Report.Ended)
 			return svc
 		case !isServing(cur) || cur.Report.Attempt > 1:
 			return svc

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -80,9 +81,9 @@ func ReviewResult(r *state.Review, target *manifest.Service) (why state.Reason, 
 	for i, of := range ReviewMetrics(target) {
 		switch m := countsAt(r.Metrics, i); {
 		case m.Failed > of.FailureLimit:
-			return plan.Reasonf(ReasonAnalysis, "analysis %s fails with %s: %s", of.Name, change, m.Last), true
+			return plan.Reasonf(catalog.RolloutAnalysis, "analysis %s fails with %s: %s", of.Name, change, m.Last), true
 		case m.Errors > 0:
-			why = plan.Reasonf(ReasonAnalysis, "analysis %s has no result for %s: %s", of.Name, change, m.Last)
+			why = plan.Reasonf(catalog.RolloutAnalysis, "analysis %s has no result for %s: %s", of.Name, change, m.Last)
 		}
 	}
 	return why, false

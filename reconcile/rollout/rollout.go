@@ -81,7 +81,7 @@ type Input struct {
 	Service state.Service // as recorded
 	Slots   []Slot        // by number
 	// Hold, if set, prevents replacing running tasks. Missing tasks are still created. The IDs
-	// [converge.ReasonDependedOn] and [ReasonPolicy] also pause the rollout.
+	// [catalog.DependsOnFailed] and [catalog.PolicyDenied] also pause the rollout.
 	Hold state.Reason
 	// Gate is why a new task of an update could not start now.
 	Gate state.Reason
@@ -149,28 +149,8 @@ type Output struct {
 
 // Reasons that rollouts give. `gitopsctl explain` has a paragraph for each.
 const (
-	ReasonMissing    = "task.missing"
-	ReasonUpdate     = "task.update"
-	ReasonScale      = "task.scale"
-	ReasonSuperseded = converge.ReasonSuperseded
-	ReasonRestart    = "task.restart"
-	ReasonFailed     = "rollout.failed"
-	ReasonDeadline   = "rollout.deadline"
-	ReasonMigrating  = "rollout.migrating"
-	ReasonPaused     = "rollout.paused"
-	ReasonPolicy     = "policy.denied"
-	ReasonAway       = "task.node-awaited"
-	ReasonLease      = "task.lease-awaited"
-	ReasonCanary     = "rollout.canary"
-	ReasonPromote    = "rollout.promote"
-	ReasonFailing    = "rollout.canary-failing"
-	ReasonAborted    = "rollout.aborted"
-	ReasonAnalysis   = "rollout.analysis"
-	ReasonHalted     = "rollout.halted"
-	ReasonDisruption = "rollout.disruption"
-	ReasonPartition  = "rollout.partition"
-	ReasonLeaving    = "task.leaving-awaited"
-	ReasonDependency = "depends_on"
+	ReasonUpdate = "task.update"
+	ReasonScale  = "task.scale"
 )
 
 // Awaits reports whether a reason means waiting for a lost node or for a lease to expire.
@@ -181,7 +161,7 @@ func Next(in Input) Output {
 	in.Service = resumeAfterMigration(in)
 	in.Service = resumeAfterRefusal(in)
 	in.Service = trackDependencyWait(in, resumeIfUnblocked(in))
-	if in.Service.Reason.ID == ReasonLeaving && in.Service.Step != state.StepPaused { // derived again below
+	if in.Service.Reason.ID == catalog.TaskLeavingAwaited && in.Service.Step != state.StepPaused { // derived again below
 		in.Service.Reason = state.Reason{}
 	}
 	m := machine{
@@ -293,19 +273,19 @@ func resumeIfUnblocked(in Input) state.Service {
 			return cur != nil && cur.Desired == state.DesiredReady && cur.Gate.ID != "" &&
 				(cur.TakesOver || mayServe(slot.Tasks))
 		})
-	if svc.Reason.ID == converge.ReasonDependedOn && in.Hold.ID != ReasonDependency { // otherwise it is being repaired
+	if svc.Reason.ID == catalog.DependsOnFailed && in.Hold.ID != catalog.ReasonDependsOn { // otherwise it is being repaired
 		waits = waits || in.Gate.ID != ""
 	}
-	if svc.Reason.ID == ReasonDisruption {
+	if svc.Reason.ID == catalog.RolloutDisruption {
 		waits = SpareOfPlaced(&in.Service, &in.Target, in.Slots) <= 0 || unreadyMember(&in) != nil
 	}
-	if svc.Reason.ID == ReasonLeaving {
+	if svc.Reason.ID == catalog.TaskLeavingAwaited {
 		waits = slices.ContainsFunc(in.Slots, func(slot Slot) bool {
 			cur, _ := splitCurrent(slot.Tasks)
 			return !slot.Extra && !slot.Away && cur == nil && Full(slot.Tasks)
 		})
 	}
-	if svc.Reason.ID == state.ReasonRegistry {
+	if svc.Reason.ID == catalog.ImageRegistry {
 		waits = slices.ContainsFunc(in.Slots, awaitsRegistry) && mayAwaitImages(&in)
 	}
 	if Awaits(svc.Reason) { // any other cause is derived again
@@ -316,7 +296,7 @@ func resumeIfUnblocked(in Input) state.Service {
 	}
 	var why state.Reason
 	if svc.Bad != "" { // the pause overwrote the original cause
-		why = plan.Reasonf(ReasonFailed, "%s failed, and its rollback was delayed", svc.BadRevision)
+		why = plan.Reasonf(catalog.RolloutFailed, "%s failed, and its rollback was delayed", svc.BadRevision)
 	}
 	transition.Resume(&svc, why, in.Now)
 	return svc
@@ -329,7 +309,7 @@ func trackDependencyWait(in Input, svc state.Service) state.Service {
 		cur, _ := splitCurrent(slot.Tasks)
 		return !slot.Extra && slot.Held == nil && cur != nil
 	})
-	waits := svc.Step == state.StepUpdating && in.Hold.ID == ReasonDependency && !begun
+	waits := svc.Step == state.StepUpdating && in.Hold.ID == catalog.ReasonDependsOn && !begun
 	switch {
 	case waits && svc.Reason.ID == "":
 		svc.Reason = in.Hold
@@ -344,7 +324,7 @@ func trackDependencyWait(in Input, svc state.Service) state.Service {
 
 // Waits reports whether a rollout has not started because a dependency is updating. Its deadline
 // does not run meanwhile.
-func Waits(svc *state.Service) bool { return svc.Reason.ID == ReasonDependency }
+func Waits(svc *state.Service) bool { return svc.Reason.ID == catalog.ReasonDependsOn }
 
 // hasUnreachedSlot reports whether a slot on a lost node has not been updated.
 func hasUnreachedSlot(slots []Slot) bool {
@@ -360,7 +340,7 @@ func gateReason(slots []Slot, kind func(state.Reason) bool) state.Reason {
 	for _, slot := range slots {
 		if t := findTask(slot.Tasks, func(t *Task) bool {
 			return t.Current && t.Desired == state.DesiredRun && t.Report.Phase == state.PhaseWaiting &&
-				kind(t.Report.Reason) && t.Report.Reason.ID != state.ReasonRegistry
+				kind(t.Report.Reason) && t.Report.Reason.ID != catalog.ImageRegistry
 		}); t != nil {
 			return t.Report.Reason
 		}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/cockroachdb/datadriven"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -131,7 +132,7 @@ func (w *world) run(t *testing.T, d *datadriven.TestData) string {
 	case "hold":
 		w.hold = state.Reason{ID: "depends_on", Message: "db is being updated"}
 	case "stall":
-		w.hold = state.Reason{ID: converge.ReasonDependedOn, Message: "db, which it depends on, stalled"}
+		w.hold = state.Reason{ID: catalog.DependsOnFailed, Message: "db, which it depends on, stalled"}
 	case "go":
 		w.hold = state.Reason{}
 		for _, tk := range w.sorted() {
@@ -546,9 +547,9 @@ func (w *world) make(of string, slot int, ready bool, why state.Reason) *task {
 // gate has the node say that it may not start a task.
 func (w *world) gate(tk *task) {
 	tk.Report.Phase = state.PhaseWaiting
-	tk.Report.Reason = state.Reason{ID: converge.ReasonDependedOn, Message: "db, which it depends on, stalled"}
+	tk.Report.Reason = state.Reason{ID: catalog.DependsOnFailed, Message: "db, which it depends on, stalled"}
 	if w.fateOf(tk).waits {
-		tk.Report.Reason = state.Reason{ID: converge.ReasonStackOrder, Message: "waits for stack base"}
+		tk.Report.Reason = state.Reason{ID: catalog.StackOrder, Message: "waits for stack base"}
 	}
 }
 
@@ -586,7 +587,7 @@ func (w *world) crash(tk *task, code int, again time.Duration) {
 		tk.Report.Failures++
 	}
 	tk.Report.ExitCode = code
-	tk.Report.Reason = state.Reason{ID: converge.ReasonExit, Message: fmt.Sprintf("exited with code %d", code)}
+	tk.Report.Reason = state.Reason{ID: catalog.TaskExited, Message: fmt.Sprintf("exited with code %d", code)}
 	tk.Report.Ended = tk.Report.Reason
 	if again > 0 {
 		w.after(tk, again, func() { w.begin(tk) })
@@ -608,7 +609,7 @@ func (w *world) slots() {
 // A job that was stopped because of what it depends on does not begin again when that came right, and the rollout that stopped for it stays so: deciding again changes nothing.
 func TestStoppedWithWhatItDependsOn(t *testing.T) {
 	now := time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
-	why := state.Reason{ID: converge.ReasonDependedOn, Message: "api, which it depends on, went back"}
+	why := state.Reason{ID: catalog.DependsOnFailed, Message: "api, which it depends on, went back"}
 	run := rollout.Task{Current: true, Task: state.Task{ID: "shop/init.1.1", Slot: 1, Spec: "v1", Desired: state.DesiredReady, Made: now}, Report: state.Report{Phase: state.PhaseFailed, Attempt: 1, Reason: why}}
 	in := rollout.Input{Target: manifest.Service{Name: "init", Mode: manifest.ReplicatedJob, Replicas: 1}, Slots: []rollout.Slot{{Number: 1, Tasks: []rollout.Task{run}}},
 		Service: state.Service{Target: "v1", Step: state.StepPaused, Failed: []string{run.ID}, Reason: why, Started: now}}
@@ -616,11 +617,11 @@ func TestStoppedWithWhatItDependsOn(t *testing.T) {
 		in.Now = in.Now.Add(time.Second)
 		was := in.Service
 		in.Service = rollout.Next(in).Service
-		if was.Reason.ID == rollout.ReasonFailed && !in.Service.Equal(&was) {
+		if was.Reason.ID == catalog.RolloutFailed && !in.Service.Equal(&was) {
 			t.Errorf("decided again: %+v; was %+v", in.Service, was)
 		}
 	}
-	if in.Service.Step != state.StepPaused || in.Service.Reason.ID != rollout.ReasonFailed {
+	if in.Service.Step != state.StepPaused || in.Service.Reason.ID != catalog.RolloutFailed {
 		t.Errorf("it is %s: %v", in.Service.Step, in.Service.Reason)
 	}
 }

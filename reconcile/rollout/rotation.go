@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -17,12 +18,6 @@ import (
 // remaining slots wait, until it recovers or there are newer credentials.
 //
 // A task with [Task.HasOldValues] is replaced in the same way, by a successor of the stable spec.
-
-// The reasons of a rotation.
-const (
-	ReasonRotated   = converge.ReasonRotated
-	ReasonUnrotated = "task.credentials-held"
-)
 
 // maxTrial bounds how long a successor must stay ready before it counts. A longer monitor period could outlast the
 // earlier credentials.
@@ -80,7 +75,7 @@ func HideSuccessors(slots []Slot) []Slot {
 // findSuccessor returns a slot's newest successor, and the task that it has yet to take over from. Both may be nil.
 func findSuccessor(tasks []Task) (next, old *Task) {
 	for i := range tasks {
-		if t := &tasks[i]; t.Why.ID == ReasonRotated && t.Desired != state.DesiredStop {
+		if t := &tasks[i]; t.Why.ID == catalog.TaskCredentials && t.Desired != state.DesiredStop {
 			next = t
 		}
 	}
@@ -126,7 +121,7 @@ func (r *Rotation) Next() RotationOutput {
 		}
 		move := Move{
 			Verb: Make, Slot: t.Slot, Ready: !r.startsFirst(t), Held: &state.Kept{Spec: t.Spec, Revision: t.Revision},
-			Why: state.Reason{ID: ReasonRotated, Message: "replaces " + t.ID + ", whose credentials are ending"},
+			Why: state.Reason{ID: catalog.TaskCredentials, Message: "replaces " + t.ID + ", whose credentials are ending"},
 		}
 		if t.HasOldValues {
 			move.Held.Spec = r.Service.Stable
@@ -167,15 +162,15 @@ func (r *Rotation) needsSuccessor(slot Slot, t *Task) bool {
 	switch step := r.Service.Step; {
 	case findTask(slot.Tasks, isAboutToReplace) != nil:
 		return false
-	case t.Why.ID == ReasonRotated && t.Done.IsZero() && hasFailed(&t.Report):
+	case t.Why.ID == catalog.TaskCredentials && t.Done.IsZero() && hasFailed(&t.Report):
 		return true
 	case t.Report.Phase == state.PhaseWaiting:
 		return HasCrashed(&t.Report) && !t.Done.IsZero() && !slices.Contains(r.Service.Failed, t.ID)
 	case !t.Report.Running():
 		return false
-	case !t.Done.IsZero() || t.Report.Ready() || t.Why.ID == ReasonRotated:
+	case !t.Done.IsZero() || t.Report.Ready() || t.Why.ID == catalog.TaskCredentials:
 		return true
-	case step != state.StepDone && step != state.StepPaused, r.Service.Reason.ID == ReasonMigrating:
+	case step != state.StepDone && step != state.StepPaused, r.Service.Reason.ID == catalog.RolloutMigrating:
 		return false
 	}
 	// It has never been ready, which may be due to its credentials. But a failed update is not tried again.
@@ -206,17 +201,17 @@ func (r *Rotation) startsFirst(t *Task) bool {
 // handOver advances a slot that has a successor and its predecessor. It reports whether the next slot must wait.
 func (r *Rotation) handOver(slot Slot, next, old *Task) (isBusy bool) {
 	rules := r.Rules(next.Spec)
-	replaced := state.Reason{ID: ReasonRotated, Message: "replaced by " + next.ID + ", which has new credentials"}
+	replaced := state.Reason{ID: catalog.TaskCredentials, Message: "replaced by " + next.ID + ", which has new credentials"}
 	isPrepared := next.Desired == state.DesiredReady && next.Report.Phase == state.PhaseCreated
 	hasContainers := isPrepared || converge.HasBegun(next.Report) || hasFailed(&next.Report)
 	switch {
 	case slices.ContainsFunc(r.Rollout, func(m Move) bool { return m.Verb == Stop && m.Task == old.ID }):
-		why := state.Reason{ID: ReasonSuperseded, Message: "the rollout no longer needs its version in this slot"}
+		why := state.Reason{ID: catalog.TaskSuperseded, Message: "the rollout no longer needs its version in this slot"}
 		r.out.Moves = append(r.out.Moves, Move{Verb: Stop, Slot: slot.Number, Task: next.ID, Why: why})
 	case old.Report.Phase == state.PhaseComplete || !r.isStale(old) && old.Report.Ready():
-		r.move(Stop, next, state.Reason{ID: ReasonRotated, Message: old.ID + " no longer needs to be replaced"})
+		r.move(Stop, next, state.Reason{ID: catalog.TaskCredentials, Message: old.ID + " no longer needs to be replaced"})
 	case hasContainers && r.isStale(next) && !next.Report.Ready():
-		r.move(Stop, next, state.Reason{ID: ReasonRotated, Message: "there are newer credentials"})
+		r.move(Stop, next, state.Reason{ID: catalog.TaskCredentials, Message: "there are newer credentials"})
 	case isPrepared || next.AwaitsData():
 		if r.mayInterrupt(slot, next) {
 			r.move(Stop, old, replaced)
@@ -241,7 +236,7 @@ func (r *Rotation) mayInterrupt(slot Slot, next *Task) bool {
 	}
 	isForValues := next.Why.Cause.Task != "" // the former ones may be revoked already
 	isOtherDown := slices.ContainsFunc(r.Slots, func(s Slot) bool {
-		isRotating := findTask(s.Tasks, func(t *Task) bool { return t.Why.ID == ReasonRotated && t.Done.IsZero() }) != nil
+		isRotating := findTask(s.Tasks, func(t *Task) bool { return t.Why.ID == catalog.TaskCredentials && t.Done.IsZero() }) != nil
 		staysDown := isForValues && findTask(s.Tasks, func(t *Task) bool { return slices.Contains(r.Service.Failed, t.ID) }) != nil
 		return !s.Extra && !s.Away && !isRotating && !staysDown && (r.Changed[s.Number] || !anyServing(s.Tasks))
 	})
@@ -325,7 +320,7 @@ func (r *Rotation) valuesResult() (isDone bool, failure state.Reason) {
 				isDone = r.hasPassed(t.Since.Add(min(rules.Monitor.Std(), maxTrial))) && isDone
 			case hasFailed(&t.Report) || r.isLate(t):
 				why := cmp.Or(t.Report.Ended, t.Report.Reason, state.Reason{Message: "it has not become ready"})
-				return false, t.blame(ReasonUnrotated, ": ").Quote(why)
+				return false, t.blame(catalog.TaskCredentialsHeld, ": ").Quote(why)
 			default:
 				isDone = isDone && t.Report.HasFinished()
 			}
@@ -347,7 +342,7 @@ func hasFailed(r *state.Report) bool {
 }
 
 func (r *Rotation) report(next *Task, problem state.Reason) {
-	r.out.Problem = cmp.Or(r.out.Problem, next.blame(ReasonUnrotated, " has new credentials and ").Quote(problem))
+	r.out.Problem = cmp.Or(r.out.Problem, next.blame(catalog.TaskCredentialsHeld, " has new credentials and ").Quote(problem))
 }
 
 // hasPassed reports whether a time has come, and otherwise schedules a wakeup.

@@ -6,15 +6,10 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
-)
-
-// Reasons for which a stack's routes or ports are rejected.
-const (
-	ReasonConflict = "route.conflict"
-	ReasonPort     = "route.port"
 )
 
 // claim is a stack's use of a route or a host port.
@@ -148,23 +143,23 @@ func (c *Claims) Check(source string, stack *manifest.Stack) *state.Reason {
 		for k := range s.Routes {
 			r, field := &s.Routes[k], manifest.RouteField(s.Name, k)
 			if conflict, fix := c.conflict(claim{stack.Name, source, r}); conflict != "" {
-				return reject(ReasonConflict, field, fix, "route %s %s", r.URL(s.Name), conflict)
+				return reject(catalog.RouteConflict, field, fix, "route %s %s", r.URL(s.Name), conflict)
 			}
 			if !r.Internal && c.held(stack.Name, r) == nil && c.isOnRepeatedSubnet(s) {
-				return reject(ReasonConflict, field, "give the network its own name and subnet, or publish a port instead",
+				return reject(catalog.RouteConflict, field, "give the network its own name and subnet, or publish a port instead",
 					"route %s leads to network %s, whose addresses another node repeats", r.URL(s.Name), s.Networks[0].Network)
 			}
 			for _, port := range c.settings.Ports(r) {
 				if s.NetworkMode == "host" && r.Port == port {
 					const loop = "route %s leads to host port %d, which the ingress itself uses"
-					return reject(ReasonPort, field, "set the route's port", loop, r.URL(s.Name), port)
+					return reject(catalog.RoutePort, field, "set the route's port", loop, r.URL(s.Name), port)
 				}
 				if by := cmp.Or(c.unlisted[port], own.unlisted[port]); by != "" {
-					return reject(ReasonPort, field, portFix, "route %s needs port %d, which stack %s publishes",
+					return reject(catalog.RoutePort, field, portFix, "route %s needs port %d, which stack %s publishes",
 						r.URL(s.Name), port, by)
 				}
 				if lastHolder != "" {
-					return reject(ReasonPort, field, portFix, "route %s has no node to serve it: listed stacks such as %s "+
+					return reject(catalog.RoutePort, field, portFix, "route %s has no node to serve it: listed stacks such as %s "+
 						"publish the ports of the ingress on every node", r.URL(s.Name), lastHolder)
 				}
 			}
@@ -175,10 +170,10 @@ func (c *Claims) Check(source string, stack *manifest.Stack) *state.Reason {
 		for _, p := range s.Ports {
 			isUIPort := p.Published == c.settings.HTTPPort || p.Published == c.settings.HTTPSPort
 			if isUIPort && c.settings.UIHost != "" && p.Proto() == "tcp" {
-				return reject(ReasonPort, s.Name+".ports", portFix, "port %d serves the web UI", p.Published)
+				return reject(catalog.RoutePort, s.Name+".ports", portFix, "port %d serves the web UI", p.Published)
 			}
 			if by := c.routed[p.Published]; by != "" && p.Proto() == "tcp" {
-				return reject(ReasonPort, s.Name+".ports", portFix, "port %d serves the routes of stack %s",
+				return reject(catalog.RoutePort, s.Name+".ports", portFix, "port %d serves the routes of stack %s",
 					p.Published, by)
 			}
 		}

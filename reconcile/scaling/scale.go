@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/autoscale"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -15,8 +16,7 @@ import (
 
 // Reasons that Scale gives.
 const (
-	ReasonAutoscale  = "autoscale.changed"
-	ReasonUnmeasured = "autoscale.unmeasured"
+	ReasonAutoscale = "autoscale.changed"
 )
 
 // Scale plans a service's replica count from one sample per metric, and returns the memory for the
@@ -69,7 +69,7 @@ func Scale(
 	case ends:
 		scale.Trouble = nil
 	case begins:
-		why := tell(ReasonUnmeasured, "%s", told)
+		why := tell(catalog.AutoscaleUnmeasured, "%s", told)
 		scale.Trouble = &why
 	}
 	if out.Count != scale.Count {

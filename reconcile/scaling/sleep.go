@@ -3,14 +3,14 @@ package scaling
 import (
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
 // Reasons of scaling to zero and back.
 const (
-	ReasonAsleep = "autoscale.asleep"
-	ReasonWoken  = "autoscale.woken"
+	ReasonWoken = "autoscale.woken"
 )
 
 // CanSleep reports whether a service may be scaled to zero for lack of requests. All its tasks must be ready, because
@@ -38,7 +38,7 @@ func Sleep(v *state.View, key string) plan.Plan {
 	e, _ := v.Services.Get(key)
 	e.Value.Asleep = e.Value.Target
 	idle := v.Specs.Ref(e.Value.Target).Value.Service.Sleep.Idle.Std()
-	return sleepPlan(key, e, plan.Reasonf(ReasonAsleep, "scaled to zero after %s without requests", idle))
+	return sleepPlan(key, e, plan.Reasonf(catalog.AutoscaleAsleep, "scaled to zero after %s without requests", idle))
 }
 
 // Wake plans to restore the tasks of a sleeping service. It also clears the mark that an earlier target left.

@@ -4,11 +4,9 @@ import (
 	"path"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
-
-// ReasonExpired is the reason of leased credentials that have expired.
-const ReasonExpired = "secret-store.expired"
 
 // leaseTerm is the part of a secret store's lease that decisions read. Its name is the ID of its [Credential].
 type leaseTerm struct {
@@ -24,5 +22,5 @@ func (v *View) ExpiryOf(c Credential, now time.Time) Reason {
 	if !ok || !now.After(e.Value.Expires) {
 		return Reason{}
 	}
-	return Reason{ID: ReasonExpired, Message: "the credentials from " + e.Value.Origin() + " have expired"}
+	return Reason{ID: catalog.SecretStoreExpired, Message: "the credentials from " + e.Value.Origin() + " have expired"}
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -58,7 +59,7 @@ func (h *Hold) Salvage(v *View, name string, data []byte) {
 		return isObject && (field == nil || json.Unmarshal(field, into) == nil)
 	}
 	stack, _, _ := strings.Cut(name, "/")
-	*h = Hold{Reason: Reason{ID: ReasonUnreadable, Message: "held by the unreadable record " + Holds.Key(name)}}
+	*h = Hold{Reason: Reason{ID: catalog.RecordUnreadable, Message: "held by the unreadable record " + Holds.Key(name)}}
 	if !read(fields.Targets, &h.Targets) {
 		h.Targets, h.sparesRunning = nil, true
 	}

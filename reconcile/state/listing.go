@@ -2,9 +2,6 @@ package state
 
 import "github.com/gitopsd/gitopsd/sync/manifest"
 
-// ReasonNodeAbsent is given while a release waits for the node for which its stack is listed.
-const ReasonNodeAbsent = "stack.node-absent"
-
 // OverlayNetworks returns the names of the networks that span machines, for [manifest.CanSee]. A stack that uses a
 // network as external follows its declaration. A listed stack that declares the same name without driver: overlay keeps
 // the machines apart. It reads all applied releases, so call it once for a view.

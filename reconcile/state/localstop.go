@@ -1,5 +1,7 @@
 package state
 
+import "github.com/gitopsd/gitopsd/reconcile/catalog"
+
 // LeaderlessFormat is the first log format with [Task.IsAuthorized] and [LocalStops].
 const LeaderlessFormat = 12
 
@@ -32,4 +34,4 @@ func (v *View) LocalHold(stack, service string) (Hold, bool) {
 }
 
 // Reason returns why the service does not run.
-func (s LocalStop) Reason() Reason { return Reason{ID: ReasonStopped, Message: s.Why} }
+func (s LocalStop) Reason() Reason { return Reason{ID: catalog.ServiceStopped, Message: s.Why} }

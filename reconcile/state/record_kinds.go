@@ -15,9 +15,6 @@ import (
 // This file lets builds of different ages share records: it finds those that this build cannot read, and keeps the
 // fields that it does not know.
 
-// ReasonUnreadable is given for a record that this build cannot decode.
-const ReasonUnreadable = "record.unreadable"
-
 // RecordKind is a [Records] value of any type.
 type RecordKind interface {
 	kind() (name string, of reflect.Type)

@@ -5,6 +5,8 @@ import (
 	"reflect"
 	"slices"
 	"testing"
+
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 )
 
 type testPart struct {
@@ -92,7 +94,7 @@ func TestUnreadableHoldStillHolds(t *testing.T) {
 			Set("own", Volume{Stack: "shop"}), Set("other", Volume{Stack: "blog"}))
 		e, ok := Holds.Get(v, "shop/user")
 		hold := e.Value
-		if !ok || hold.Reason.ID != ReasonUnreadable || !Holds.HasUnreadable(v) || !slices.Equal(hold.Volumes, tt.locks) {
+		if !ok || hold.Reason.ID != catalog.RecordUnreadable || !Holds.HasUnreadable(v) || !slices.Equal(hold.Volumes, tt.locks) {
 			t.Errorf("%s is read as %+v (%t)", tt.stored, hold, ok)
 		}
 		for _, task := range []Task{web, db} {

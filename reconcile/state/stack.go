@@ -56,15 +56,6 @@ type CheckWait struct {
 	IsProblem bool              `json:"problem,omitempty"` // a check has failed or is overdue
 }
 
-// The reasons of a [CheckWait].
-const (
-	ReasonCheckPending = "source.check-pending"
-	ReasonCheckMissing = "source.check-missing"
-	ReasonCheckUnknown = "source.check-unknown"
-	ReasonCheckFailed  = "source.check-failed"
-	ReasonCheckSkipped = "source.check-skipped"
-)
-
 // Decision is the result of reviewing a stack in a revision.
 type Decision string
 

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/internal/address"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
@@ -15,12 +16,7 @@ import (
 
 // Reasons about virtual IPs, the routing mesh and the overlay.
 const (
-	ReasonBalancingDisabled  = "network.vip-disabled"
-	ReasonNoVIP              = "network.vip-unavailable"
-	ReasonUnencrypted        = "network.unencrypted"
-	ReasonPortShared         = "port.shared"
-	ReasonOverlayUnreachable = "overlay.unreachable"
-	ReasonOverlayRestored    = "overlay.restored"
+	ReasonOverlayRestored = "overlay.restored"
 )
 
 // NetworkNotice describes services that work, but without a virtual IP or the routing mesh.
@@ -61,12 +57,12 @@ func NetworkNotices(v *state.View) []NetworkNotice {
 	// An idle cluster raises the log format only with its next command.
 	allUpgraded := v.Nodes.Len() > 0 && v.Readable("") >= state.BalancingFormat
 	if v.Format >= state.BalancingFormat || allUpgraded {
-		notice(ReasonBalancingDisabled, disabled, "virtual IPs and the routing mesh are off",
+		notice(catalog.NetworkVIPDisabled, disabled, "virtual IPs and the routing mesh are off",
 			"Run `gitopsctl network enable`; it restarts nothing and opens published ports on every node")
 	}
-	notice(ReasonNoVIP, unallocated, "no virtual IP is allocated, so DNS returns task addresses",
+	notice(catalog.NetworkVIPUnavailable, unallocated, "no virtual IP is allocated, so DNS returns task addresses",
 		"If this persists, set a free range with `gitopsctl network enable --vip-range CIDR`")
-	notice(ReasonUnencrypted, findUnencrypted(v), "a network asks for encryption, but traffic between nodes is sent in "+
+	notice(catalog.NetworkUnencrypted, findUnencrypted(v), "a network asks for encryption, but traffic between nodes is sent in "+
 		"the clear", "Run all nodes with `--overlay wireguard`, or remove `encrypted` from its driver_opts")
 	shared := map[string][]string{} // ports by the services that share them
 	for _, p := range endpoints.SharedPorts(v) {
@@ -74,7 +70,7 @@ func NetworkNotices(v *state.View) []NetworkNotice {
 		shared[key] = append(shared[key], fmt.Sprintf("%d/%s", p.Port, p.Protocol))
 	}
 	for _, key := range state.Keys(shared) {
-		notice(ReasonPortShared, strings.Fields(key), fmt.Sprintf("each publishes %s and so answers only on the nodes "+
+		notice(catalog.PortShared, strings.Fields(key), fmt.Sprintf("each publishes %s and so answers only on the nodes "+
 			"that run it", abbreviateList(shared[key])), "Use different ports for the routing mesh, or set `mode: host`")
 	}
 	return out
@@ -154,5 +150,5 @@ func describeOverlayFault(v *state.View, from, to string) state.Reason {
 		detail = "on " + port + "/udp; either that machine is down, or this port must be opened in both directions"
 	}
 	message := fmt.Sprintf("%s cannot reach %s %s", v.NodeName(from), v.NodeName(to), detail)
-	return state.Reason{ID: ReasonOverlayUnreachable, Message: message}
+	return state.Reason{ID: catalog.OverlayUnreachable, Message: message}
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/answers"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/images"
@@ -82,7 +83,7 @@ func addTrialStatus(v *state.View, st *ServiceStatus) {
 		trial := &e.Value
 		at := slices.IndexFunc(st.Tasks, func(t TaskStatus) bool { return t.ID == trial.Task && t.Report.Ready() })
 		if trial.IsTrial && trial.Grade == state.SiteFailing && at >= 0 {
-			why := plan.Reasonf(converge.ReasonStarting, "gets no traffic yet: %s", answers.Describe(trial, st.Stack).Message)
+			why := plan.Reasonf(catalog.TaskStarting, "gets no traffic yet: %s", answers.Describe(trial, st.Stack).Message)
 			st.Tasks[at].Report.Health = state.HealthStarting
 			st.Tasks[at].Report.Reason = why
 			st.Reason = cmp.Or(st.Reason, why.Restate("task %d %s", st.Tasks[at].Slot, why.Message))
@@ -140,9 +141,9 @@ func ExpireLeases(v *state.View, stacks []StackStatus, self string, leaderless t
 					svc.Ready = max(0, svc.Ready-1)
 				}
 				t.Report = nodes.WithUnknownPhase(t.Report,
-					plan.Reasonf(converge.ReasonLease, "state unknown: %s kills it unless it reaches a leader", t.NodeName))
+					plan.Reasonf(catalog.TaskLease, "state unknown: %s kills it unless it reaches a leader", t.NodeName))
 				if t.Node == self {
-					t.Report.Phase, t.Report.Reason = state.PhaseWaiting, plan.Reasonf(converge.ReasonLease,
+					t.Report.Phase, t.Report.Reason = state.PhaseWaiting, plan.Reasonf(catalog.TaskLease,
 						"%s has killed it, because its lease ended without a leader; it waits for one", t.NodeName)
 				}
 				svc.worsen(Degraded)

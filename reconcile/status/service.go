@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/answers"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
@@ -21,7 +22,6 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
-	"github.com/gitopsd/gitopsd/reconcile/scaling"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -118,7 +118,7 @@ func (b *statusBuilder) addHealth() {
 	}
 	b.addRotation()
 	b.addReview()
-	if st.Down = svc.Down; st.Down.ID != "" && st.Down.ID != answers.ReasonPortUnused {
+	if st.Down = svc.Down; st.Down.ID != "" && st.Down.ID != catalog.PortUnused {
 		st.worsen(Degraded)
 		st.Reason = cmp.Or(st.Reason, st.Down)
 	}
@@ -137,18 +137,18 @@ func (b *statusBuilder) addTasks(key string) {
 		node, _ := v.Nodes.Get(t.Value.Node)
 		if r.Value.Phase == state.PhaseRunning && r.At.Before(node.Value.Booted) {
 			r.Value.Phase, r.Value.Health = state.PhaseWaiting, state.HealthUnknown
-			r.Value.Reason = plan.Reasonf(converge.ReasonLost, "its node rebooted and has not reported on it yet")
+			r.Value.Reason = plan.Reasonf(catalog.TaskLost, "its node rebooted and has not reported on it yet")
 		}
 		nodeLost := nodes.IsLost(v, t.Value.Node)
 		switch {
 		case nodeLost:
 			r.Value = nodes.WithUnknownPhase(r.Value,
-				plan.Reasonf(plan.ReasonNodeGone, "state unknown: it is on %s", nodes.DescribeAbsent(v, t.Value.Node)))
+				plan.Reasonf(catalog.TaskNodeGone, "state unknown: it is on %s", nodes.DescribeAbsent(v, t.Value.Node)))
 		case nodes.IsRuntimeDown(v, t.Value.Node):
 			r.Value = nodes.WithUnknownPhase(r.Value,
-				plan.Reasonf(nodes.ReasonRuntime, "state unknown: containerd on %s does not answer", v.NodeName(t.Value.Node)))
+				plan.Reasonf(catalog.NodeRuntime, "state unknown: containerd on %s does not answer", v.NodeName(t.Value.Node)))
 		case lease.HasLapsed(v, t.Value):
-			r.Value = nodes.WithUnknownPhase(r.Value, plan.Reasonf(converge.ReasonLease,
+			r.Value = nodes.WithUnknownPhase(r.Value, plan.Reasonf(catalog.TaskLease,
 				"state unknown: %s has stopped renewing its lease, which ends the task", v.NodeName(t.Value.Node)))
 		}
 		ts := TaskStatus{Task: t.Value, Report: r.Value, NodeName: v.NodeName(t.Value.Node), Since: r.At}
@@ -157,7 +157,7 @@ func (b *statusBuilder) addTasks(key string) {
 		}
 		if b.svc.Stable == "" && probation.IsTolerated(&b.svc, &ts.Report) { // it has never served, so this is no outage
 			ts.Report.Retry = false
-			ts.Report.Reason = plan.Reasonf(converge.ReasonStarting, "is restarted, because it exited while another service was starting")
+			ts.Report.Reason = plan.Reasonf(catalog.TaskStarting, "is restarted, because it exited while another service was starting")
 		}
 		ts.Earlier = runs.IsEarlier(t.Value, r.Value)
 		b.st.Tasks = append(b.st.Tasks, ts)
@@ -165,7 +165,7 @@ func (b *statusBuilder) addTasks(key string) {
 		case ts.Earlier:
 		case ts.Desired == state.DesiredStop:
 			if nodeLost && b.svc.Removing {
-				b.problem = plan.Reasonf(plan.ReasonNodeGone, "removal is waiting for %s on %s",
+				b.problem = plan.Reasonf(catalog.TaskNodeGone, "removal is waiting for %s on %s",
 					id, nodes.DescribeAbsent(v, ts.Node))
 			}
 		case isAbsent && b.target.IsGlobal(): // Desired does not count this node either
@@ -205,14 +205,14 @@ func (b *statusBuilder) addFindings(t *TaskStatus, ready bool) {
 			b.drift = plan.Reasonf(why.ID, "task %d: ", t.Slot).Quote(why)
 		}
 	}
-	if id := t.Report.Reason.ID; ready && (id == converge.ReasonCrashLoop || id == converge.ReasonReload) {
+	if id := t.Report.Reason.ID; ready && (id == catalog.TaskCrashLoop || id == catalog.TaskReload) {
 		b.crashLoop = plan.Reasonf(id, "task %d: ", t.Slot).Quote(t.Report.Reason)
 	}
 	if t.Report.MemoryKills > 0 {
 		why := converge.MemoryKillsReason(b.target, &t.Report)
 		b.crashLoop = cmp.Or(b.crashLoop, why.Restate("task %d: %s", t.Slot, why.Message))
 	}
-	if t.Report.Reason.ID == converge.ReasonJoinedStopped {
+	if t.Report.Reason.ID == catalog.TaskJoinedStopped {
 		b.stopped = t.Report.Reason
 	}
 }
@@ -224,10 +224,10 @@ func (b *statusBuilder) countReady(t *TaskStatus, ready bool) {
 	isOpening := !ready && t.Report.Ready() && t.Desired == state.DesiredRun && svc.Step == state.StepDone
 	switch {
 	case exited && (wasServer(t, b.target) || replacesWorker(svc, b.target)):
-		b.addProblem(t, plan.Reasonf(plan.ReasonStopped, "exited with code 0 and is not restarted").Advise("run `gitopsctl restart %s`, "+
+		b.addProblem(t, plan.Reasonf(catalog.TaskStopped, "exited with code 0 and is not restarted").Advise("run `gitopsctl restart %s`, "+
 			"or set `deploy.mode: replicated-job` if it is meant to exit", t.Key()))
 	case isOpening:
-		b.addProblem(t, plan.Reasonf(converge.ReasonStarting, "does not listen on a port yet"))
+		b.addProblem(t, plan.Reasonf(catalog.TaskStarting, "does not listen on a port yet"))
 	case !ready:
 		b.addProblem(t, t.Report.Reason)
 	case slices.Contains(svc.Aside, t.Spec) || t.Slot == b.readySlot:
@@ -272,7 +272,7 @@ func replacesWorker(svc *state.Service, spec *manifest.Service) bool {
 
 // addProblem records why a task is not ready.
 func (b *statusBuilder) addProblem(t *TaskStatus, why state.Reason) {
-	if why.ID == "" && t.Why.ID == plan.ReasonNodeGone {
+	if why.ID == "" && t.Why.ID == catalog.TaskNodeGone {
 		why = t.Why
 	}
 	if why.ID == "" {
@@ -295,7 +295,7 @@ func (b *statusBuilder) chooseReason(key string, awaited state.Reason) {
 		st.Reason = migration.ExplainPause(b.v, key, svc)
 		st.NeedsDecision = st.Reason != svc.Reason
 	}
-	taskSaysMore := b.problem.ID != "" && (b.problem.ID != plan.ReasonNodeGone || svc.Bad != "")
+	taskSaysMore := b.problem.ID != "" && (b.problem.ID != catalog.TaskNodeGone || svc.Bad != "")
 	if st.Reason.ID == "" || (!paused && taskSaysMore) {
 		st.Reason = cmp.Or(b.problem, b.crashLoop, b.drift)
 	}
@@ -333,7 +333,7 @@ func (b *statusBuilder) notice(spec *state.Spec, awaited state.Reason) (why stat
 		why = partitionNotice(b.st, b.svc, b.target)
 	}
 	if b.st.Asleep {
-		why = plan.Reasonf(scaling.ReasonAsleep, "asleep; the next request starts it")
+		why = plan.Reasonf(catalog.AutoscaleAsleep, "asleep; the next request starts it")
 	}
 	if b.st.Desired == 0 && b.target.IsGlobal() && !b.svc.Removing {
 		why = cmp.Or(why, nodes.ExplainNoEligibleNode(b.v, spec))
@@ -350,8 +350,8 @@ func (b *statusBuilder) unhealthyRestart() state.Reason {
 		return state.Reason{}
 	}
 	for i := range b.st.Tasks {
-		if t := &b.st.Tasks[i]; t.Desired == state.DesiredRun && t.Report.Ended.ID == converge.ReasonUnhealthy {
-			return plan.Reasonf(converge.ReasonUnhealthy, "task %d was restarted, because it failed its health check", t.Slot).
+		if t := &b.st.Tasks[i]; t.Desired == state.DesiredRun && t.Report.Ended.ID == catalog.TaskUnhealthy {
+			return plan.Reasonf(catalog.TaskUnhealthy, "task %d was restarted, because it failed its health check", t.Slot).
 				Advise("if it was only busy, set `x-gitops: {restartUnhealthy: false}`")
 		}
 	}
@@ -365,7 +365,7 @@ func (b *statusBuilder) awaitedDependency(stack *state.Stack) state.Reason {
 		return state.Reason{}
 	}
 	why := dependency.Stack{View: b.v, Stack: stack}.HoldReason(&b.svc, b.target)
-	if why.ID == rollout.ReasonDependency {
+	if why.ID == catalog.ReasonDependsOn {
 		return why
 	}
 	return state.Reason{}
@@ -376,7 +376,7 @@ func drainingTask(v *state.View, st ServiceStatus) state.Reason {
 	for _, t := range st.Tasks {
 		if d := v.ServiceSpec(t.Spec).Drain; t.Desired == state.DesiredStop && t.Report.Phase == state.PhaseStopping &&
 			len(d.Command) > 0 {
-			return plan.Reasonf(plan.ReasonProgress, "%s is running its drain command, which may take up to %s", t.ID, d.Deadline)
+			return plan.Reasonf(catalog.RolloutProgress, "%s is running its drain command, which may take up to %s", t.ID, d.Deadline)
 		}
 	}
 	return state.Reason{}
@@ -398,7 +398,7 @@ func partitionNotice(st ServiceStatus, svc state.Service, target *manifest.Servi
 	if n == 0 {
 		return state.Reason{}
 	}
-	return plan.Reasonf(rollout.ReasonPartition, "%d of %s kept at %s (partition: %d)",
+	return plan.Reasonf(catalog.RolloutPartition, "%d of %s kept at %s (partition: %d)",
 		n, state.Count(st.Desired, "task"), what, target.Partition)
 }
 
@@ -421,12 +421,12 @@ func scheduleStatus(st *ServiceStatus, svc state.Service, sched *manifest.Schedu
 	switch {
 	case svc.Removing:
 		st.worsen(Progressing)
-	case plan.IsUnschedulable(svc.Reason), svc.Reason.ID == jobs.ReasonMissed:
+	case plan.IsUnschedulable(svc.Reason), svc.Reason.ID == catalog.JobMissed:
 		st.worsen(Degraded)
 	case again >= 0:
 		t := &st.Tasks[again]
 		st.worsen(Degraded)
-		st.Reason = plan.Reasonf(plan.ReasonJobFailed, "run failed and will be retried: ").Quote(t.Report.Reason).
+		st.Reason = plan.Reasonf(catalog.JobFailed, "run failed and will be retried: ").Quote(t.Report.Reason).
 			Advise("see `gitopsctl job logs %s %d`", t.Key(), t.Gen)
 	case waits >= 0:
 		t := &st.Tasks[waits]
@@ -436,7 +436,7 @@ func scheduleStatus(st *ServiceStatus, svc state.Service, sched *manifest.Schedu
 	case last != nil && jobs.HasRunFailed(last.Task, last.Report):
 		st.worsen(Degraded)
 		st.Reason = jobs.RunFailureReason(last.Report)
-		if st.Reason.ID == plan.ReasonJobFailed {
+		if st.Reason.ID == catalog.JobFailed {
 			st.Reason = st.Reason.Advise("see `gitopsctl job logs %s %d`", last.Key(), last.Gen)
 		}
 	}
@@ -467,14 +467,14 @@ func (b *statusBuilder) deniedStep() state.Reason {
 	if st.Updated >= st.Desired || deployment.DenialOfRollout(lookup.Stack(b.v, st.Stack), &b.svc).ID == "" {
 		return state.Reason{}
 	}
-	return plan.Reasonf(rollout.ReasonCanary, "%d of %d tasks run %s; policy holds the rollout",
+	return plan.Reasonf(catalog.RolloutCanary, "%d of %d tasks run %s; policy holds the rollout",
 		st.Updated, st.Desired, b.svc.Revision).
 		Advise("push a version that it allows, or run `gitopsctl abort %s/%s` to roll back", st.Stack, st.Name)
 }
 
 // canaryStep describes the current step and what it waits for.
 func canaryStep(v *state.View, st ServiceStatus, svc state.Service, target *manifest.Service) state.Reason {
-	why := plan.Reasonf(rollout.ReasonCanary, "step %d of %d: %d of %d tasks run %s",
+	why := plan.Reasonf(catalog.RolloutCanary, "step %d of %d: %d of %d tasks run %s",
 		svc.Stage+1, len(rollout.Steps(target)), st.Updated, st.Desired, svc.Revision)
 	why.Message += describeShare(&svc, target, st.Tasks)
 	until := rollout.PausedUntil(svc, target)
@@ -487,13 +487,13 @@ func canaryStep(v *state.View, st ServiceStatus, svc state.Service, target *mani
 	case svc.FormerStable != "" && svc.Unrotated.ID == "" || hasKeptStep && st.Updated == 0 && st.Desired > 0:
 		why.Message += "; tasks are being replaced for a new secret"
 	case target.BlueGreen != nil && rollout.Steps(target)[svc.Stage].Promote && slices.Contains(svc.Aside, svc.Target):
-		return plan.Reasonf(rollout.ReasonPromote, "new version %s is ready and receives no traffic", svc.Revision).
+		return plan.Reasonf(catalog.RolloutPromote, "new version %s is ready and receives no traffic", svc.Revision).
 			Advise("run `gitopsctl promote %s/%s` to switch, or abort to discard it", st.Stack, st.Name)
 	case waits && slices.ContainsFunc(svc.Metrics, func(m state.Metric) bool { return m.IsFailing }):
-		why.ID = rollout.ReasonFailing
+		why.ID = catalog.RolloutCanaryFailing
 		why = why.Advise("run `gitopsctl abort %s/%s` to roll back, or wait for more requests", st.Stack, st.Name)
 	case rollout.Steps(target)[svc.Stage].Promote || waits:
-		why.ID = rollout.ReasonPromote
+		why.ID = catalog.RolloutPromote
 		why = why.Advise("run `gitopsctl promote %s/%s` to continue, or abort to roll back", st.Stack, st.Name)
 	case !until.IsZero():
 		at := toWallTime(v, until).UTC().Format(plan.TimeLayout)
@@ -538,8 +538,8 @@ func isScalingOrMoving(svc state.Service, st ServiceStatus) bool {
 		return false
 	}
 	return !slices.ContainsFunc(st.Tasks, func(t TaskStatus) bool {
-		scaledUp := st.Autoscale != nil && t.Why.ID == rollout.ReasonMissing
-		asked := t.Why.ID == plan.ReasonRebalanced || t.Why.ID == plan.ReasonDisplaced || t.Why.ID == rollout.ReasonRotated || scaledUp
+		scaledUp := st.Autoscale != nil && t.Why.ID == catalog.TaskMissing
+		asked := t.Why.ID == plan.ReasonRebalanced || t.Why.ID == plan.ReasonDisplaced || t.Why.ID == catalog.TaskCredentials || scaledUp
 		// A reason in these states only describes progress.
 		starting := t.Report.Health == state.HealthStarting || (t.Report.Phase == state.PhasePulling && !t.Report.Retry)
 		untroubled := t.Report.Failures == 0 && (starting || t.Report.Reason.ID == "")
@@ -574,7 +574,7 @@ func (b *statusBuilder) addRotation() {
 	}
 	if b.svc.FormerStable != "" && st.Health == Healthy {
 		st.worsen(Progressing)
-		st.Reason = plan.Reasonf(rollout.ReasonRotated, "its tasks are getting a new secret")
+		st.Reason = plan.Reasonf(catalog.TaskCredentials, "its tasks are getting a new secret")
 	}
 	if !b.v.HasCredentials() {
 		return
@@ -588,7 +588,7 @@ func (b *statusBuilder) addRotation() {
 		if spec != nil && !spec.Value.Service.Job() &&
 			state.CredentialsOf(&t.Task, &t.Report) < b.v.CredentialNeedsOf(&spec.Value.Service).Newest {
 			st.worsen(Progressing)
-			st.Reason = plan.Reasonf(rollout.ReasonRotated, "its tasks are getting new credentials")
+			st.Reason = plan.Reasonf(catalog.TaskCredentials, "its tasks are getting new credentials")
 		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/answers"
 	"github.com/gitopsd/gitopsd/reconcile/builds"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
@@ -310,7 +311,7 @@ func (st *StackStatus) addNetworks(v *state.View, s *state.Stack) {
 // addReasons adds those of the services, the unhealthy ones first, before the notice of progress.
 func (st *StackStatus) addReasons(v *state.View, s *state.Stack, rel *state.Release) {
 	if s.Unlisted && !s.Removing && s.Wanted.Release != "" {
-		st.Reasons = append(slices.Clip(st.Reasons), plan.Reasonf(plan.ReasonPruned, "no longer in Git; kept because pruning is off"))
+		st.Reasons = append(slices.Clip(st.Reasons), plan.Reasonf(catalog.ReasonPrune, "no longer in Git; kept because pruning is off"))
 	}
 	var unwell, others []state.Reason
 	if rel.Stack.HasBackups && volumes.IsSnapshotAwaited(v, s) {
@@ -327,7 +328,7 @@ func (st *StackStatus) addReasons(v *state.View, s *state.Stack, rel *state.Rele
 		}
 	}
 	end := len(st.Reasons)
-	if end > 0 && st.Reasons[end-1].ID == plan.ReasonProgress {
+	if end > 0 && st.Reasons[end-1].ID == catalog.RolloutProgress {
 		end--
 	}
 	st.Reasons = slices.Concat(st.Reasons[:end], unwell, others, st.Reasons[end:])
@@ -336,7 +337,7 @@ func (st *StackStatus) addReasons(v *state.View, s *state.Stack, rel *state.Rele
 // absentNode returns [StackStatus.AbsentNode].
 func absentNode(v *state.View, s *state.Stack) string {
 	node := v.ListedNode(s)
-	if s.Waits != nil && s.Waits.ID == state.ReasonNodeAbsent {
+	if s.Waits != nil && s.Waits.ID == catalog.StackNodeAbsent {
 		node = s.Node
 	}
 	if node == "" || s.Removing || v.HasReachableNode(node) {
@@ -387,7 +388,7 @@ func leavingStatus(v *state.View, s state.Stack, name, why string) ServiceStatus
 		revision = s.Wanted.Revision
 		st.Health = Progressing
 	}
-	st.Reason = plan.OfService(name, plan.Reasonf(plan.ReasonPruned, "not in %s: %s", revision, why))
+	st.Reason = plan.OfService(name, plan.Reasonf(catalog.ReasonPrune, "not in %s: %s", revision, why))
 	return st
 }
 
@@ -443,14 +444,14 @@ func findHold(s *state.Stack, src *state.Source) (Sync, []state.Reason) {
 		return OutOfSync, []state.Reason{s.Outcome.Reason}
 	case s.Removing:
 		return OutOfSync, []state.Reason{{
-			ID:      plan.ReasonPruned,
+			ID:      catalog.ReasonPrune,
 			Message: "being removed: the stack is no longer in its source",
 		}}
 	case s.Wanted.Decision == state.DecisionFailed:
 		return Failed, s.Wanted.Reasons
 	case len(src.Waiting) > 0:
 		return Blocked, src.Waiting
-	case src.Trouble != nil && src.Trouble.ID == plan.ReasonRender:
+	case src.Trouble != nil && src.Trouble.ID == catalog.RenderFailed:
 		return Failed, []state.Reason{*src.Trouble}
 	case s.Wanted.Decision == state.DecisionBlocked:
 		return Blocked, s.Wanted.Reasons
@@ -459,7 +460,7 @@ func findHold(s *state.Stack, src *state.Source) (Sync, []state.Reason) {
 		return OutOfSync, []state.Reason{latest.Reason}
 	case s.Pinned != nil:
 		return OutOfSync, withRemoval(s, s.Pinned)
-	case s.Waits != nil && s.Waits.ID == plan.ReasonApproval, builds.IsBlocked(s):
+	case s.Waits != nil && s.Waits.ID == catalog.StackApproval, builds.IsBlocked(s):
 		return Blocked, withRemoval(s, s.Waits)
 	case s.Waits != nil:
 		return OutOfSync, withRemoval(s, s.Waits)
@@ -490,9 +491,9 @@ func syncOf(s *state.Stack) (Sync, []state.Reason) {
 	case s.Outcome.Kind == state.Deployed:
 		return Synced, why
 	case s.Outcome.Kind == "":
-		return OutOfSync, append(why, plan.Reasonf(plan.ReasonProgress, "%s is being rolled out", s.Outcome.Change()))
+		return OutOfSync, append(why, plan.Reasonf(catalog.RolloutProgress, "%s is being rolled out", s.Outcome.Change()))
 	case s.Outcome.Kind == state.RolledBack:
-		return OutOfSync, append(why, deployment.DescribeRollback(cmp.Or(s.Outcome.Reason.ID, plan.ReasonRolledBack), s.Name, s.Outcome))
+		return OutOfSync, append(why, deployment.DescribeRollback(cmp.Or(s.Outcome.Reason.ID, catalog.RolloutRolledback), s.Name, s.Outcome))
 	}
 	return OutOfSync, append(why, s.Outcome.Reason)
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -29,7 +30,7 @@ func (s *ServiceStatus) discountNodes(ids []string) (hasChanged bool) {
 		case t.Desired != state.DesiredRun || !t.Report.Ready():
 		case t.Report.Running() && s.Schedule == nil && slices.Contains(ids, t.Node):
 			t.Report.Health = state.HealthUnknown
-			t.Report.Reason = plan.Reasonf(plan.ReasonNodeGone, "state unknown: %s sends no heartbeats", t.NodeName)
+			t.Report.Reason = plan.Reasonf(catalog.TaskNodeGone, "state unknown: %s sends no heartbeats", t.NodeName)
 			s.Reason = cmp.Or(s.Reason, plan.OfService(s.Name, t.Report.Reason))
 			hasChanged = true
 		default:

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/gitopsd/gitopsd/reconcile/answers"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/images"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
@@ -140,10 +140,10 @@ func classifyUpdate(v *state.View, s *state.Stack, key string, svc *state.Servic
 // nor crashed. A program that keeps failing under a supervisor looks the same, so only its log can tell.
 func isOverdueMigration(v *state.View, key string, svc *state.Service) bool {
 	if svc.Step == state.StepPaused {
-		return svc.Reason.ID == rollout.ReasonMigrating && !probation.HasCrashed(v, key, svc)
+		return svc.Reason.ID == catalog.RolloutMigrating && !probation.HasCrashed(v, key, svc)
 	}
 	hasCrashed := func(t rollout.Task) bool { return t.Spec == svc.Target && rollout.HasCrashed(&t.Report) }
-	isOverdue := svc.Down.ID == answers.ReasonDown && svc.Stable != svc.Target
+	isOverdue := svc.Down.ID == catalog.ServiceDown && svc.Stable != svc.Target
 	return isOverdue && migration.MigratedSince(v, key, svc.Stable) != "" && !slices.ContainsFunc(deployment.TasksOf(v, key), hasCrashed)
 }
 

@@ -6,10 +6,10 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/migration"
-	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -100,7 +100,7 @@ func (st *StackStatus) adviseOnOldValues(v *state.View, s *state.Stack, key stri
 		return "the old version has failed with it; set another value, or finish the update"
 	case s.Suspended != nil:
 		return "run `gitopsctl resume " + s.Name + "`"
-	case s.Wanted.IsHeld() || s.Waits != nil && s.Waits.ID == plan.ReasonApproval:
+	case s.Wanted.IsHeld() || s.Waits != nil && s.Waits.ID == catalog.StackApproval:
 		return "review `gitopsctl plan`, then run `" + deployment.ApproveCommand(s.Name, s.Wanted.Revision) + "`"
 	case svc.Halted != nil || rollout.Canary(*svc, target) && svc.Step != state.StepPaused:
 		return "run `gitopsctl promote " + key + "`"

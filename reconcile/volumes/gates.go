@@ -1,6 +1,7 @@
 package volumes
 
 import (
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
@@ -45,7 +46,7 @@ func DataGates(v *state.View, tasks []LocalTask) map[string]state.Reason {
 				if gates == nil {
 					gates = map[string]state.Reason{}
 				}
-				gates[t.Task.ID] = plan.Reasonf(rollout.ReasonDataAwaited, "waiting for %s to release %s",
+				gates[t.Task.ID] = plan.Reasonf(catalog.TaskDataAwaited, "waiting for %s to release %s",
 					other.Task.ID, target)
 				break
 			}

@@ -1,6 +1,7 @@
 package volumes
 
 import (
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -15,9 +16,6 @@ const (
 )
 
 func init() { state.Declare(StandbyCovers, UndoneJobs) }
-
-// ReasonJobUndone is given for a job whose writes a failover may have given up.
-const ReasonJobUndone = "job.undone"
 
 // StandbyCover says what a standby copy can do for the tasks that use its original.
 type StandbyCover struct {
@@ -57,9 +55,6 @@ func (u UndoneJob) IsLatestRun(v *state.View, key string) bool {
 	return e != nil && e.Value.Restart == u.Restart && (e.Value.Target == u.Spec || e.Value.Instead == u.Spec)
 }
 
-// ReasonFewServers warns about a standby in a cluster that does not survive the loss of each node.
-const ReasonFewServers = "standby.few-servers"
-
 // HasFewServers reports whether the cluster has fewer than three servers, and so a single voter.
 func HasFewServers(v *state.View) bool {
 	servers := 0
@@ -76,7 +71,7 @@ func CheckStandbyServers(v *state.View, service string) state.Reason {
 	if !HasFewServers(v) {
 		return state.Reason{}
 	}
-	return plan.Reasonf(ReasonFewServers, "%s has a standby, but with fewer than 3 servers the leader is the only voter: "+
+	return plan.Reasonf(catalog.StandbyFewServers, "%s has a standby, but with fewer than 3 servers the leader is the only voter: "+
 		"if it is lost, %[1]s is killed on any node, and neither restarts nor fails over until it returns or you run "+
 		"`gitopsd recover` on another server", service).Advise("join servers until there are 3")
 }

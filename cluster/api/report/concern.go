@@ -9,7 +9,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/reconcile/plan"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -120,7 +120,7 @@ func (t Text) Concern(c api.Concern) {
 	}
 	c = c.Described()
 	t.Headline(label.style, label.text, Reason(state.Reason{ID: c.Reason, Message: c.Title}))
-	if isOutage := c.IsCrash() || c.Reason == plan.ReasonRouteErrors; isOutage && !c.Since.IsZero() {
+	if isOutage := c.IsCrash() || c.Reason == catalog.RouteErrors; isOutage && !c.Since.IsZero() {
 		t.Details(Detail{"since", c.Since.UTC().Format(time.RFC3339) + Margin(c.Margin)})
 	}
 	t.Details(Details(c)...)

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/reconcile/accept"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/forecast"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -23,7 +23,7 @@ const (
 const deletionPrefix = "Deletes volume "
 
 // headlinedWarnings are the warnings of steps that are risks as they stand.
-var headlinedWarnings = []string{"plan.loosened", "node.overcommitted", api.ReasonImageChanged}
+var headlinedWarnings = []string{"plan.loosened", catalog.NodeOvercommitted, api.ReasonImageChanged}
 
 // risk is something in a plan that needs a decision before it is merged.
 type risk struct{ text, next string }
@@ -34,7 +34,7 @@ func risks(p api.Preview) []risk { return append(losses(p), otherRisks(p)...) }
 // losses lists what clients lose.
 func losses(p api.Preview) (all []risk) {
 	for _, s := range p.Steps {
-		if s.Reason.ID == accept.ReasonPortTakeover {
+		if s.Reason.ID == catalog.PortTakeover {
 			cause, _ := api.SplitReason(s.Reason)
 			all = append(all, risk{text: "Clients: " + cause})
 		}
@@ -62,7 +62,7 @@ func otherRisks(p api.Preview) []risk {
 			what, next := api.SplitAdvice(problem.Message)
 			failing = append(failing, risk{api.Location(problem) + ": " + what, next})
 		}
-		if problem.Rule == accept.ReasonUnsigned {
+		if problem.Rule == catalog.SourceUnsigned {
 			add(&failing, "The merge would lack a trusted signature")
 		}
 		if problem.Rule == api.RulePolicyLimits {
@@ -81,7 +81,7 @@ func otherRisks(p api.Preview) []risk {
 			add(&down, "Removes service "+subject(s))
 		case s.Action == plan.ActBlock && p.IsPolicy:
 			add(&failing, "Blocks stack "+s.Stack+" of source "+s.Source)
-		case s.Action == plan.ActRefuse && s.Reason.ID == "placement.data-not-moved":
+		case s.Action == plan.ActRefuse && s.Reason.ID == catalog.PlacementDataNotMoved:
 			add(&failing, "The new version of "+subject(s)+" waits until you move its data; what runs now keeps running")
 		case s.Action == plan.ActRefuse:
 			add(&failing, "Cannot start "+s.Stack+"/"+s.Service+": it is unschedulable")
@@ -95,7 +95,7 @@ func otherRisks(p api.Preview) []risk {
 			if slices.Contains(headlinedWarnings, warning.ID) {
 				add(&loosened, warning.Message)
 			}
-			if warning.ID == "files.replaced" || warning.ID == "files.left-behind" { // the step names them
+			if warning.ID == catalog.FilesReplaced || warning.ID == catalog.FilesLeftBehind { // the step names them
 				add(&empty, "Files that "+subject(s)+" wrote may be missing from its new tasks")
 			}
 		}
@@ -124,7 +124,7 @@ func otherRisks(p api.Preview) []risk {
 func abandonsData(p api.Preview) bool {
 	isOld := func(d api.DataNote) bool { return !d.StartsEmpty() || d.Kind == "path" }
 	return slices.ContainsFunc(p.Data, isOld) || slices.ContainsFunc(p.Steps, func(s plan.Step) bool {
-		return s.Reason.ID == accept.ReasonStartsEmpty || s.Reason.ID == accept.ReasonRenamed
+		return s.Reason.ID == catalog.DataStartsEmpty || s.Reason.ID == catalog.StackRenamed
 	})
 }
 

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/compat/sentence"
 	"github.com/gitopsd/gitopsd/reconcile/forecast"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
@@ -70,8 +71,8 @@ func TestPlansOpenWithTheirWorstRisk(t *testing.T) {
 
 func TestSuspensionIsNotAnApproval(t *testing.T) {
 	for id, want := range map[string]string{
-		plan.ReasonSuspended: "Verdict: allowed, but on hold. 1 on hold.",
-		plan.ReasonApproval:  "Verdict: approval required. 1 waiting for approval.",
+		catalog.StackSuspended: "Verdict: allowed, but on hold. 1 on hold.",
+		catalog.StackApproval:  "Verdict: approval required. 1 waiting for approval.",
 	} {
 		if got := Verdict(planOf(plan.Step{Action: plan.ActWait, Reason: state.Reason{ID: id}})); got != want {
 			t.Errorf("%s: %s", id, got)

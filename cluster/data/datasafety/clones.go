@@ -5,11 +5,9 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
-
-// ReasonCloned is given for a node whose data directory is also on another machine.
-const ReasonCloned = "node.cloned"
 
 // cloneNoticeTime is how long the concern outlasts a clone's last attempt to start.
 const cloneNoticeTime = 10 * time.Minute
@@ -40,7 +38,7 @@ func cloneNotices(v *state.View, now time.Time) (out []api.Notice) {
 			out = append(out, api.Notice{
 				Node:     node.Value.Name,
 				Severity: api.SeverityCritical,
-				Reason:   state.Reason{ID: ReasonCloned, Message: message},
+				Reason:   state.Reason{ID: catalog.NodeCloned, Message: message},
 				Action:   "shut the clone down, or reset it and join it as a new node",
 			})
 		}

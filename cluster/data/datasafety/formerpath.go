@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -118,7 +119,7 @@ func hasWritten(pid int, path string, since time.Time) (isWritten bool) {
 func formerPathNotices(v *state.View) []api.Notice {
 	return pathNotices(v, formerPaths, api.Notice{
 		Reason: state.Reason{
-			ID: "data.moved", Message: "%s writes to %s, where its data is no longer mounted; an update deletes that, and so waits for approval",
+			ID: catalog.DataMoved, Message: "%s writes to %s, where its data is no longer mounted; an update deletes that, and so waits for approval",
 		},
 		Action: "stop its clients, save it with `gitopsctl cp`, then mount the data there again or tell the program its new path",
 	})

@@ -17,6 +17,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/disk/hostpath"
 	"github.com/gitopsd/gitopsd/cluster/disk/volumeid"
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -190,7 +191,7 @@ func (w identityWatch) checkTask(v *state.View, t state.Task, spec *manifest.Ser
 		}
 		err := volumeid.CheckDisk(v, w.disk, stack.DataRoot, vol)
 		if err != nil && !isAmong(vol, workflow.LoadingVolumes(v)) { // a dump is loaded into an empty volume
-			return fmt.Errorf("%w; see `gitopsctl explain %s`", err, ReasonDataMissing)
+			return fmt.Errorf("%w; see `gitopsctl explain %s`", err, catalog.VolumeDataMissing)
 		}
 	}
 	return nil

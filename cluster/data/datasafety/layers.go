@@ -10,12 +10,10 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
-
-// ReasonOutsideVolume is given for a task whose writable layer is large. That layer is lost with the container.
-const ReasonOutsideVolume = "data.outside-volume"
 
 const (
 	largeLayer manifest.Bytes = 100 << 20
@@ -114,7 +112,7 @@ func layerNotices(v *state.View) (out []api.Notice) {
 			out = append(out, api.Notice{
 				Stack:   e.Value.Stack,
 				Service: e.Value.Service,
-				Reason:  state.Reason{ID: ReasonOutsideVolume, Message: message},
+				Reason:  state.Reason{ID: catalog.DataOutsideVolume, Message: message},
 				Action:  "save it with `gitopsctl cp`, and mount a volume there",
 			})
 		}

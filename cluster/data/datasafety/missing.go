@@ -13,7 +13,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/data/standby/plan"
 	"github.com/gitopsd/gitopsd/cluster/data/workflow"
 	"github.com/gitopsd/gitopsd/cluster/disk/volumeid"
-	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/nodes"
 	stackplan "github.com/gitopsd/gitopsd/reconcile/plan"
@@ -23,9 +23,6 @@ import (
 )
 
 // This file reports the volumes whose data is missing, and lets an operator go on without it.
-
-// ReasonDataMissing is given for a volume whose node does not find the data that it had.
-const ReasonDataMissing = taskrun.ReasonDataMissing
 
 // missingNotices returns a notice for each such volume that a service needs. A lost node has concerns of its own.
 func missingNotices(v *state.View, now stackplan.Now) (out []api.Notice) {
@@ -50,7 +47,7 @@ func missingNotices(v *state.View, now stackplan.Now) (out []api.Notice) {
 func missingNotice(v *state.View, now stackplan.Now, vol state.Volume, problem string, services []string) api.Notice {
 	n := api.Notice{Severity: api.SeverityInfo, Volume: workflow.Key(vol)}
 	n.Stack, n.Service, _ = strings.Cut(services[0], "/")
-	n.Reason = state.Reason{ID: ReasonDataMissing, Message: fmt.Sprintf(
+	n.Reason = state.Reason{ID: catalog.VolumeDataMissing, Message: fmt.Sprintf(
 		"the data of volume %s is missing on %s, so %s cannot start: %s",
 		vol.Name, v.NodeName(vol.Node), state.ListSome(services), problem)}
 	for _, key := range services {

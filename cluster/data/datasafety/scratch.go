@@ -9,13 +9,11 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
 // This file warns about data below an image's VOLUME in the formats where that is scratch space, as in Kubernetes.
-
-// ReasonImageVolume is given for a task that has written to a VOLUME of its image that ends with the task.
-const ReasonImageVolume = "data.image-volume"
 
 // writtenScratch holds one such path for each task of a node.
 const writtenScratch = state.Records[map[string]string]("image-volumes")
@@ -68,7 +66,7 @@ func pathNotices(v *state.View, kind state.Records[map[string]string], template 
 
 func scratchNotices(v *state.View) []api.Notice {
 	return pathNotices(v, writtenScratch, api.Notice{
-		Reason: state.Reason{ID: ReasonImageVolume, Message: "%s keeps data in %s, which its image declares as VOLUME, " +
+		Reason: state.Reason{ID: catalog.DataImageVolume, Message: "%s keeps data in %s, which its image declares as VOLUME, " +
 			"but nothing is mounted there; the next update deletes it"},
 		Action: "save it with `gitopsctl cp`, and mount a volume there, or scratch space if it may be lost",
 	})

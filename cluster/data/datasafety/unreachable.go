@@ -6,6 +6,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/data/workflow"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
@@ -31,7 +32,7 @@ func unreachableNotices(v *state.View, now plan.Now) (out []api.Notice) {
 			node := v.NodeName(vol.Node)
 			n := api.Notice{Severity: api.SeverityWarning}
 			n.Stack, n.Service, _ = strings.Cut(service, "/")
-			n.Reason = state.Reason{ID: rollout.ReasonAway, Message: fmt.Sprintf(
+			n.Reason = state.Reason{ID: catalog.TaskNodeAwaited, Message: fmt.Sprintf(
 				"the data of %s (%s %s) is on %s, which is unreachable", service, vol.Kind, vol.Name, node)}
 			n.Action = "bring " + node + " back" + waysBack(v, now, vol, " --node-lost") +
 				", or start without the data with `gitopsctl volume forget " + manifest.ShellWord(workflow.Key(vol)) + " --force`"

@@ -20,7 +20,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/data/workflow"
 	"github.com/gitopsd/gitopsd/cluster/disk/volumeid"
 	"github.com/gitopsd/gitopsd/cluster/runtime"
-	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -233,7 +233,7 @@ func (j *job) addPaths(s *api.Snapshot, part workflow.Part) (places []*place, er
 		}
 		switch err := volumeid.Check(j.View(), j.cfg.DataRoot, part.DataRoot, vol); {
 		case err != nil: // retention would replace the good snapshots
-			return nil, fmt.Errorf("%w; see `gitopsctl explain %s`", err, taskrun.ReasonDataMissing)
+			return nil, fmt.Errorf("%w; see `gitopsctl explain %s`", err, catalog.VolumeDataMissing)
 		case exists(p.outside(p.path)):
 			s.Volumes[name] = p.path
 			if slices.Contains(part.Outermost(), vol) {

@@ -22,6 +22,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/data/workflow"
 	"github.com/gitopsd/gitopsd/cluster/disk/filetree"
 	"github.com/gitopsd/gitopsd/cluster/disk/volume"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/migration"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -368,7 +369,7 @@ func (d *draft) fail(err error) {
 }
 
 func (d *draft) skipEvent() state.Event {
-	return copyEvent(&d.Copy, ReasonCheckpointSkipped, "%s has no checkpoint: it %s", d.Volume.Name, d.Skipped)
+	return copyEvent(&d.Copy, catalog.CheckpointSkipped, "%s has no checkpoint: it %s", d.Volume.Name, d.Skipped)
 }
 
 func (d *draft) pass(ctx context.Context, pass filetree.Pass) error {

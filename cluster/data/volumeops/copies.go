@@ -15,7 +15,6 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/data/workflow"
 	"github.com/gitopsd/gitopsd/cluster/disk/filetree"
 	"github.com/gitopsd/gitopsd/cluster/disk/volume"
-	"github.com/gitopsd/gitopsd/reconcile/migration"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -24,9 +23,8 @@ import (
 
 // Reasons of events.
 const (
-	ReasonCheckpointSkipped = migration.ReasonSkipped
-	ReasonSetAside          = "copy.kept"
-	ReasonCopyEvicted       = "copy.evicted"
+	ReasonSetAside    = "copy.kept"
+	ReasonCopyEvicted = "copy.evicted"
 )
 
 // copyEventOffset separates the keys of these events from those of plans, nodes and operations.

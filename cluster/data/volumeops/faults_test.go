@@ -21,6 +21,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/cluster/data/workflow"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -420,7 +421,7 @@ func (s *testSite) expectTruth(f fault, reason string) {
 func (s *testSite) expectWait(f fault) {
 	s.Helper()
 	notices := workflow.Notices(s.View(), s.Now())
-	at := slices.IndexFunc(notices, func(n api.Notice) bool { return n.ID == workflow.ReasonStuck })
+	at := slices.IndexFunc(notices, func(n api.Notice) bool { return n.ID == catalog.VolumeHolding })
 	if at < 0 || f != fullDisk {
 		s.Errorf("it waits, with the notices %v: %+v", notices, s.lastOperation())
 		return

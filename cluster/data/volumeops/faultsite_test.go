@@ -33,7 +33,7 @@ import (
 	"github.com/gitopsd/gitopsd/fixtures/scenario"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/accept"
-	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -383,7 +383,7 @@ func (s *testSite) runTask(t state.Task) {
 			s.writeData(t)
 			delete(s.writers, t.ID)
 			r.Phase = state.PhaseFailed
-			r.Ended = state.Reason{ID: converge.ReasonExit, Message: "exit code 1"}
+			r.Ended = state.Reason{ID: catalog.TaskExited, Message: "exit code 1"}
 			r.Failures = 1
 		}
 	}
@@ -595,7 +595,7 @@ func (b pinningBackend) Operate(context.Context, api.Operation) (api.Result, err
 	s := b.site
 	stack, _ := s.View().Stacks.Get("shop")
 	deployment.Follow(&stack.Value, *s.lastOperation().Rollback, s.Now().Log)
-	stack.Value.Pinned = &state.Reason{ID: plan.ReasonPinned}
+	stack.Value.Pinned = &state.Reason{ID: catalog.StackPinned}
 	s.apply(state.Item{state.Set("shop", stack.Value)})
 	return api.Result{}, nil
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/data/restic"
 	"github.com/gitopsd/gitopsd/cluster/data/workflow"
 	"github.com/gitopsd/gitopsd/cluster/store/seal"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -75,7 +76,7 @@ func (s *service) commandLine(repo api.Repository) (command cmdline.Command, isC
 func (s *service) notices(v *state.View) []api.Notice {
 	all := workflow.Notices(v, s.Now())
 	for i, n := range all {
-		if n.ID == workflow.ReasonBackup && n.Service != "" && n.Action == "" {
+		if n.ID == catalog.BackupFailed && n.Service != "" && n.Action == "" {
 			all[i].AdminAction = s.adviseOnRepository(v, n.Stack, n.Service)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -92,7 +93,7 @@ func (h history) absentNotice(c *coverage, m member) []api.Notice {
 		}
 		message := "repository " + repository + " lacks the last snapshot of " + m.key() + ": " + cause
 		return []api.Notice{{
-			Stack: m.stack.Name, Service: m.spec.Name, Reason: state.Reason{ID: ReasonAbsent, Message: message},
+			Stack: m.stack.Name, Service: m.spec.Name, Reason: state.Reason{ID: catalog.BackupSnapshotMissing, Message: message},
 			Action: fix + " `gitopsctl volume backup " + m.key() + "`", Repository: c.repositoryOf(m, replica),
 			Occurrence: moved, // the repository may work, so its later failure is news
 		}}

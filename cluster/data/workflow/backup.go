@@ -10,6 +10,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/disk/hostpath"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/images"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
@@ -580,7 +581,7 @@ func (p *planner) recordFinalSnapshot(op *Operation) state.Item {
 		return state.Item{state.FinalSnapshots.Delete(key, request.Version), state.Put(key, vol.Version, vol.Value)}
 	}
 	vol.Value.Stuck = &state.Reason{
-		ID:      ReasonBackup,
+		ID:      catalog.BackupFailed,
 		Message: "volume " + vol.Value.Name + " is kept until its last snapshot succeeds: " + op.Error,
 	}
 	return state.Item{state.Put(key, vol.Version, vol.Value)}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/disk/hostpath"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -64,7 +65,7 @@ func (c *coverage) doubtContent(stack string, part Part, vol state.Volume, now t
 	e, _ := sizes.Get(c.v, Key(vol))
 	saved := e.Value.Saved
 	if saved.Filled.ID != "" && !saved.Emptied.IsZero() && now.Sub(saved.Emptied) < emptiedTime {
-		why := state.Reason{ID: ReasonSuspect, Message: fmt.Sprintf("%s had %s, and was empty at its last backup",
+		why := state.Reason{ID: catalog.BackupSuspect, Message: fmt.Sprintf("%s had %s, and was empty at its last backup",
 			vol.Name, formatSize(saved.Filled.Bytes))}
 		return why.Advise("if that is a loss, run `gitopsctl volume restore %s %.8s`", manifest.ShellWord(Key(vol)), saved.Filled.ID)
 	}
@@ -76,7 +77,7 @@ func (c *coverage) doubtContent(stack string, part Part, vol state.Volume, now t
 	if len(lacking) == 0 {
 		return state.Reason{}
 	}
-	why := state.Reason{ID: "backup.incomplete", Message: "the last snapshot of " + vol.Name + " lacks " + state.ListSome(lacking)}
+	why := state.Reason{ID: catalog.BackupIncomplete, Message: "the last snapshot of " + vol.Name + " lacks " + state.ListSome(lacking)}
 	return why.Advise("run `gitopsctl volume backup %s`", stack)
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/disk/volumeid"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/migration"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
@@ -83,7 +84,7 @@ func recordUndo(v *state.View, op *Operation) (item state.Item) {
 	}
 	svc, isKnown := v.Services.Get(op.Undoes)
 	// The migration ended with its task. The rollout would otherwise resume, and wait for the next task to fail.
-	hasStoppedMigration := !op.HeldAt.IsZero() && svc.Value.Reason.ID == rollout.ReasonMigrating
+	hasStoppedMigration := !op.HeldAt.IsZero() && svc.Value.Reason.ID == catalog.RolloutMigrating
 	if hasStoppedMigration {
 		svc.Value.Reason = e.Value.Why
 	}

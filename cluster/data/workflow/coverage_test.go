@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -65,11 +66,11 @@ func TestLargeDirectoryIsLeftOutUntilIncluded(t *testing.T) {
 		w.expect(trace, status.Healthy)
 		w.expectNotice(notice)
 	}
-	night(1001, "measuring snapshotting", ReasonLeftOut)
+	night(1001, "measuring snapshotting", catalog.BackupLeftOut)
 	night(900, backup, "")
 	night(1500, backup, "")
-	night(9000, "measuring snapshotting", ReasonLeftOut)
-	night(9000, "measuring snapshotting", ReasonLeftOut)
+	night(9000, "measuring snapshotting", catalog.BackupLeftOut)
+	night(9000, "measuring snapshotting", catalog.BackupLeftOut)
 	w.expectData("/srv/media=unsaved")
 	if parts := PartsOf(w.view(), "shop"); len(parts) != 1 || len(withoutTooLarge(parts)) > 0 {
 		t.Errorf("only its earlier snapshots must remain available: %+v", parts)

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -13,9 +14,6 @@ import (
 
 // This file remembers that a verification has found damage in a volume's snapshots. A later backup reuses the damaged
 // blocks, so only a verification of the newest snapshot ends that.
-
-// ReasonDamaged is the reason of the notice.
-const ReasonDamaged = "backup.damaged"
 
 // DamageFormat is the first log format with [Report.Verified], and with the records of damage.
 const DamageFormat = 13
@@ -152,7 +150,7 @@ func (c *coverage) damageNotices(m member) (notices []api.Notice) {
 		message := fmt.Sprintf("the backups of %s may not restore, and none is deleted, because %s",
 			strings.TrimSpace(m.key()+" "+part.Replica), DamageOf(c.v, m.stack.Name, part))
 		notices = append(notices, api.Notice{
-			Stack: m.stack.Name, Service: part.Service, Reason: state.Reason{ID: ReasonDamaged, Message: message},
+			Stack: m.stack.Name, Service: part.Service, Reason: state.Reason{ID: catalog.BackupDamaged, Message: message},
 			Action: adviseRepair(c.v, m.stack.Name, part),
 		})
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -61,7 +62,7 @@ func (w *world) expectHeld(when string, want ...bool) {
 			w.Errorf("%s, the temporary snapshot would stay", when)
 		}
 	}
-	isReported := slices.ContainsFunc(Notices(w.view(), w.now), func(n api.Notice) bool { return n.ID == ReasonDamaged })
+	isReported := slices.ContainsFunc(Notices(w.view(), w.now), func(n api.Notice) bool { return n.ID == catalog.BackupDamaged })
 	if !slices.Equal(got, want) || isReported != slices.Contains(want, true) {
 		w.Errorf("%s, held: %v, want %v; reported: %t", when, got, want, isReported)
 	}
@@ -110,7 +111,7 @@ func TestPlainVerificationIsNoRehearsal(t *testing.T) {
 	w.verify(w.newestPart(), true, Report{Error: "the check failed"})
 	w.expectHeld("after a failed check", false)
 	w.verify(w.newestPart(), false, foundNone)
-	w.expectNotice(ReasonVerify)
+	w.expectNotice(catalog.BackupVerifyFailed)
 	if got := Backups(w.view(), w.now, "shop")[0].LastVerified; !got.IsZero() {
 		t.Errorf("lastVerified is %s", got)
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/disk/hostpath"
 	"github.com/gitopsd/gitopsd/cluster/disk/volumeid"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -156,7 +157,7 @@ func (h *history) describeRisk(key string, part Part, result api.BackupResult, n
 		return part.explainDumpOnly()
 	case result.VerifyError != "":
 		return "the rehearsed restore failed: " + result.VerifyError
-	case h.problem(key, now).ID == ReasonOverdue:
+	case h.problem(key, now).ID == catalog.BackupOverdue:
 		return "the next backup is overdue"
 	case gap != "":
 		return gap + "; " + fix

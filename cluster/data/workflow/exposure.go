@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -20,7 +21,7 @@ func (c *coverage) exposureNotices(m member) []api.Notice {
 				m.stack.Name, part.Service, node.Value.Name, name)
 			return []api.Notice{{
 				Stack: m.stack.Name, Service: part.Service,
-				Reason: state.Reason{ID: "backup.repository-exposed", Message: message},
+				Reason: state.Reason{ID: catalog.BackupRepositoryExposed, Message: message},
 				Action: "name a repository of that machine under `x-gitops: backup`, or set `backup: false`",
 			}}
 		}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/disk/volumeid"
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -41,7 +42,7 @@ func holdsOf(v *state.View, op *Operation) map[string]state.Hold {
 	holds, loading := map[string]state.Hold{}, loadingServices(v, op)
 	add := func(stack string, target state.HoldTarget) {
 		h := holds[stack]
-		h.Reason = state.Reason{ID: ReasonHeld, Message: "stopped for volume " + string(op.Kind) + " " + op.ID}
+		h.Reason = state.Reason{ID: catalog.VolumeHeld, Message: "stopped for volume " + string(op.Kind) + " " + op.ID}
 		if op.Kind == Backup && op.Trigger != Prune && v.Format >= state.LeaderlessFormat {
 			h.Backup = op.ID
 		}

@@ -8,6 +8,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/disk/volume"
 	"github.com/gitopsd/gitopsd/cluster/disk/volumeid"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -37,7 +38,7 @@ func TestReplacedRepositoryHasNoLastSuccess(t *testing.T) {
 	}
 	w.apply(state.Item{AbsentSnapshots.Set("nas", state.Keys(ExpectedSnapshots(w.view(), nas, "n1")))})
 	w.run(0)
-	if w.expectNotice(ReasonAbsent); !Backups(w.view(), w.now, "shop")[0].LastSuccess.IsZero() {
+	if w.expectNotice(catalog.BackupSnapshotMissing); !Backups(w.view(), w.now, "shop")[0].LastSuccess.IsZero() {
 		t.Error("the status shows a success")
 	}
 	w.start(Operation{Kind: Backup, Trigger: Manual})
@@ -54,7 +55,7 @@ func TestUnmountedRepositoryHasNoLastSuccess(t *testing.T) {
 		node      string
 		unmounted bool
 		notice    string
-	}{{"n2", true, ""}, {"n1", true, ReasonAbsent}, {"n1", false, ""}} {
+	}{{"n2", true, ""}, {"n1", true, catalog.BackupSnapshotMissing}, {"n1", false, ""}} {
 		lacks := func(dir, _ string) bool { return dir == "/nas" && tt.unmounted }
 		w.apply(SurveyDirectories(w.view(), tt.node, lacks)...)
 		w.run(0)

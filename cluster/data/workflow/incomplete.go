@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -69,7 +70,7 @@ func (h history) incompleteNotices(c *coverage, m member) (notices []api.Notice)
 	for _, p := range c.serviceParts(m) {
 		if why := h.incompleteness(p, h.currentResult(p, volumes.RejectedNodes(v, p.Volumes))); why != "" {
 			notices = append(notices, api.Notice{Stack: name, Service: service, Reason: state.Reason{
-				ID: "backup.incomplete", Message: "the backup of " + state.ServiceKey(name, service) + " is incomplete: " + why,
+				ID: catalog.BackupIncomplete, Message: "the backup of " + state.ServiceKey(name, service) + " is incomplete: " + why,
 			}})
 		}
 	}

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/migration"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -78,7 +78,7 @@ func failingSince(v *state.View, stack *state.Stack, service string) (since time
 		report := &entry.Value
 		switch {
 		case e.Value.Spec != svc.Value.Stable || !migration.HasStarted(v, e.Value):
-		case report.Ready() && report.Reason.ID != converge.ReasonCrashLoop:
+		case report.Ready() && report.Reason.ID != catalog.TaskCrashLoop:
 			return time.Time{}
 		case since.IsZero() && (rollout.HasCrashed(report) || report.Health == state.HealthUnhealthy):
 			since = stack.Outcome.Started

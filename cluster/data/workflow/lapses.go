@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -13,9 +14,6 @@ import (
 )
 
 // This file reports data that was backed up and still is in use, but that no policy asks for any more.
-
-// ReasonLapsed is the reason of that warning, and the rule of its counterpart in a plan.
-const ReasonLapsed = "backup.lapsed"
 
 // lapseTime is how long the warning lasts. The change may have been meant.
 const lapseTime = 7 * 24 * time.Hour
@@ -124,7 +122,7 @@ func lapseNotices(v *state.View, now plan.Now) (notices []api.Notice) {
 		}
 	}
 	for _, stack := range state.Keys(byStack) {
-		why := state.Reason{ID: ReasonLapsed, Message: stack + " no longer backs up " + state.ListSome(byStack[stack])}
+		why := state.Reason{ID: catalog.BackupLapsed, Message: stack + " no longer backs up " + state.ListSome(byStack[stack])}
 		notices = append(notices, api.Notice{Stack: stack, Reason: why, Action: lapseFix + "; this warning ends after 7 days"})
 	}
 	return notices
@@ -152,7 +150,7 @@ func LapseWarnings(v *state.View, b *manifest.Bundle) (warnings []manifest.Probl
 		}
 		if users, isSaved := c.usersAmong(next, vol.Value); !isSaved && len(users) > 0 && users[0].stack.Source == b.Source {
 			warnings = append(warnings, manifest.Problem{
-				Severity: manifest.Warn, Rule: ReasonLapsed, Stack: users[0].stack.Name,
+				Severity: manifest.Warn, Rule: catalog.BackupLapsed, Stack: users[0].stack.Name,
 				Message: vol.Value.Name + " will no longer be backed up; if that is a mistake, correct include, exclude or the backup policy",
 			})
 		}

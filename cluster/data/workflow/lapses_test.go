@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -19,9 +20,9 @@ func TestDataThatIsNoLongerSavedIsNamed(t *testing.T) {
 		target := w.view().ServiceSpec(w.view().Services.Ref("shop/db").Value.Target).Main().Mounts[i].Target
 		w.policy.Exclude = []string{target}
 		w.push(fmt.Sprint("exclude", i), text)
-		w.expectNotice(ReasonLapsed)
+		w.expectNotice(catalog.BackupLapsed)
 		w.run(24 * time.Hour) // the next backup forgets the volume
-		w.expectNotice(ReasonLapsed)
+		w.expectNotice(catalog.BackupLapsed)
 		if i == 0 {
 			w.policy.Exclude = nil
 			w.push("include", text)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/disk/volumeid"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
@@ -270,7 +271,7 @@ func commitMove(v *state.View, op *Operation) (state.Item, string) {
 			// A new restart policy would start a completed task again, on the old node.
 			if e, _ := v.Tasks.Get(id); !seen[id] && op.takesAlong(vol, e.Value.Key()) && !v.ServiceSpec(e.Value.Spec).Job() {
 				e.Value.Desired = state.DesiredStop
-				e.Value.StopWhy = state.Reason{ID: ReasonHeld, Message: "its volume moved to " + nodeName(v, op.To)}
+				e.Value.StopWhy = state.Reason{ID: catalog.VolumeHeld, Message: "its volume moved to " + nodeName(v, op.To)}
 				item, seen[id] = append(item, state.Put(id, e.Version, e.Value)), true
 			}
 		}

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -132,7 +133,7 @@ func (c *coverage) waitingNotices() (notices []api.Notice) {
 			message := strings.Join(unsaved, ", ") + " has no backup until its data has moved, " +
 				"because the policy in Git is for its new node"
 			notices = append(notices, api.Notice{
-				Stack: name, Reason: state.Reason{ID: ReasonBackup, Message: message},
+				Stack: name, Reason: state.Reason{ID: catalog.BackupFailed, Message: message},
 				Action: "run the `gitopsctl volume move` that `gitopsctl status " + name + "` prints",
 			})
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/gitopsd/gitopsd/fixtures/scenario"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/accept"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -231,7 +232,7 @@ func TestAnotherRepositoryLacksNoSnapshot(t *testing.T) {
 	}
 	w.start(Operation{Kind: Backup, Trigger: Manual})
 	w.surveyEmptyDirectories()
-	w.expectNotice(ReasonAbsent)
+	w.expectNotice(catalog.BackupSnapshotMissing)
 }
 
 func TestEachReplicaStartsAnewInAnotherRepository(t *testing.T) {

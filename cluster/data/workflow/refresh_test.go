@@ -6,10 +6,10 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/images"
 	"github.com/gitopsd/gitopsd/reconcile/operate"
-	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/reconcile/volumes"
@@ -166,7 +166,7 @@ func testBlockedRefreshEnds(t *testing.T, format int) {
 			st := w.view().Stacks.Ref("shop").Value
 			first := st.History[len(st.History)-1]
 			deployment.Follow(&st, state.Applied{Revision: first.Revision, Release: first.Release}, w.now.Log)
-			st.Pinned = &state.Reason{ID: plan.ReasonPinned}
+			st.Pinned = &state.Reason{ID: catalog.StackPinned}
 			w.apply(state.Item{state.Set("shop", st)})
 		}},
 	} {

@@ -3,6 +3,7 @@ package workflow
 import (
 	"testing"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -31,7 +32,7 @@ func TestRehearsalConfirmsOnlySimilarDumps(t *testing.T) {
 	}
 	backUp()
 	expect("without a rehearsal", 800, false)
-	w.expectNotice(ReasonSuspect)
+	w.expectNotice(catalog.BackupSuspect)
 	rehearse("check")
 	w.expectNotice("")
 	backUp()

@@ -9,11 +9,11 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/disk/volumeid"
 	"github.com/gitopsd/gitopsd/cluster/status/verdict"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/images"
 	"github.com/gitopsd/gitopsd/reconcile/migration"
 	"github.com/gitopsd/gitopsd/reconcile/operate"
-	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
@@ -193,7 +193,7 @@ func neededPoint(v *state.View, name string) Operation {
 }
 
 func rollbackTarget(v *state.View, stack *state.Stack, revision string) (state.Outcome, bool) {
-	if revision == "" && stack.IsRollback() && stack.Pinned.ID != plan.ReasonRolledBack { // the code is back already
+	if revision == "" && stack.IsRollback() && stack.Pinned.ID != catalog.RolloutRolledback { // the code is back already
 		revision = deployment.RevisionName(stack, *stack.Applied)
 	}
 	if bump, found := lastBump(v, stack); revision == "" && found {

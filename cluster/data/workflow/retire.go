@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -66,7 +67,7 @@ func retiredNotices(v *state.View) (notices []api.Notice) {
 			continue
 		}
 		n := api.Notice{Action: "when you no longer need it, run `gitopsctl volume discard " + id + "`"}
-		n.Reason = state.Reason{ID: ReasonRetired, Message: fmt.Sprintf("%s is back with the writes to %s that restore %s "+
+		n.Reason = state.Reason{ID: catalog.VolumeOldData, Message: fmt.Sprintf("%s is back with the writes to %s that restore %s "+
 			"gave up; they are in .gitopsd/%[3]s-*/old next to its volumes", nodeName(v, op.lostNode()), op.Lost[0].Name, id)}
 		if op.Warning != "" {
 			n.Message += " (" + op.Warning + ")"

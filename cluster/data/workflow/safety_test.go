@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
@@ -186,7 +187,7 @@ func TestFailedRetentionIsANotice(t *testing.T) {
 	w := newWorld(t, manifest.Backup{}, shop)
 	w.fails = Cleaning
 	w.start(Operation{Kind: Backup})
-	w.expectNotice(ReasonRetention)
+	w.expectNotice(catalog.BackupRetentionFailed)
 	w.fails = ""
 	w.start(Operation{Kind: Backup})
 	w.expectNotice("")
@@ -224,7 +225,7 @@ func TestFailedDataRollbackIsNotReportedAsWithData(t *testing.T) {
 	for _, tt := range []struct {
 		fails       Phase
 		pin, notice string
-	}{{Loading, "code only", ReasonRollback}, {"", "with data", ""}} {
+	}{{Loading, "code only", catalog.VolumeRollbackFailed}, {"", "with data", ""}} {
 		op, _, err := PlanRollback(w.view(), "shop", "")
 		w.must(err)
 		w.fails = tt.fails
@@ -245,7 +246,7 @@ func TestScheduledRehearsal(t *testing.T) {
 	w.fails = Preparing
 	w.run(24 * time.Hour)
 	w.expect("snapshotting preparing", status.Healthy)
-	w.expectNotice(ReasonVerify)
+	w.expectNotice(catalog.BackupVerifyFailed)
 	w.fails = ""
 	w.run(24 * time.Hour)
 	w.expect("snapshotting preparing", status.Healthy)

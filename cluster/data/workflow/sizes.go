@@ -6,14 +6,12 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // This file keeps what the nodes have measured before backups, and leaves out what is too large.
-
-// ReasonLeftOut is given for data that a backup skips although nothing excludes it.
-const ReasonLeftOut = "backup.left-out"
 
 // sizes are named by volume key.
 const sizes state.Records[sizeRecord] = "data-size"
@@ -206,7 +204,7 @@ func (c *coverage) leftOutNotices(m member) (notices []api.Notice) {
 			if c.isTooLarge(stack, part, vol, size) {
 				verdict = " is not backed up: "
 			}
-			why := state.Reason{ID: ReasonLeftOut, Message: vol.Name + verdict + problem}
+			why := state.Reason{ID: catalog.BackupLeftOut, Message: vol.Name + verdict + problem}
 			notices = append(notices, api.Notice{Stack: stack, Service: part.Service, Reason: why, Action: fix})
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/volumes"
@@ -138,7 +139,7 @@ func Notices(v *state.View, now plan.Now) (notices []api.Notice) {
 			}
 		}
 		if err := CheckRepository(v, policy.Repository, stack); err != nil {
-			why = state.Reason{ID: ReasonBackup, Message: key + " cannot be backed up: " + err.Error()}
+			why = state.Reason{ID: catalog.BackupFailed, Message: key + " cannot be backed up: " + err.Error()}
 			unreachable = ""
 		}
 		if why.ID != "" {
@@ -155,7 +156,7 @@ func Notices(v *state.View, now plan.Now) (notices []api.Notice) {
 		if e.Value.IsRolledBack(v) {
 			message := fmt.Sprintf("the data of %s was not rolled back: %s", stack, e.Value.Error)
 			notices = append(notices, api.Notice{
-				Stack: stack, Reason: state.Reason{ID: ReasonRollback, Message: message}, Severity: api.SeverityError,
+				Stack: stack, Reason: state.Reason{ID: catalog.VolumeRollbackFailed, Message: message}, Severity: api.SeverityError,
 				Action: fmt.Sprintf("run `gitopsctl rollback %s --with-data` again, or `gitopsctl unpin %[1]s`", stack),
 			})
 		}
@@ -183,7 +184,7 @@ func blockedUpdates(v *state.View) (notices []api.Notice) {
 			vol := part.Volumes[0]
 			message := fmt.Sprintf("the update waits for a snapshot of %s, whose node %s is unreachable", vol.Name, node)
 			notices = append(notices, api.Notice{
-				Stack: name, Service: part.Service, Reason: state.Reason{ID: ReasonBackup, Message: message},
+				Stack: name, Service: part.Service, Reason: state.Reason{ID: catalog.BackupFailed, Message: message},
 				Action: fmt.Sprintf("bring %s back; if it is lost, run `gitopsctl volume restore %s --node-lost`, "+
 					"or give the data up with `gitopsctl volume forget %s --force`", node, name, manifest.ShellWord(Key(vol))),
 			})
@@ -224,10 +225,10 @@ func (h history) doubts(stack, service string) (all []api.Notice) {
 			}
 		}
 		r := h.Results[replica]
-		add(ReasonVerify, "the rehearsed restore of %s failed: %s", r.VerifyError,
+		add(catalog.BackupVerifyFailed, "the rehearsed restore of %s failed: %s", r.VerifyError,
 			"fix the cause, then run `gitopsctl volume verify "+key+" --restore`")
-		add(ReasonSuspect, "the last backup of %s may be unusable: %s", r.Suspect, "")
-		add(ReasonRetention, "old snapshots of %s were not deleted: %s", r.RetentionError, "the next backup tries again")
+		add(catalog.BackupSuspect, "the last backup of %s may be unusable: %s", r.Suspect, "")
+		add(catalog.BackupRetentionFailed, "old snapshots of %s were not deleted: %s", r.RetentionError, "the next backup tries again")
 	}
 	return all
 }
@@ -240,7 +241,7 @@ func (h history) problem(key string, now plan.Now) state.Reason {
 		if r.Error != "" {
 			subject := strings.TrimSpace(key + " " + replica)
 			stack, _, _ := strings.Cut(key, "/")
-			why := state.Reason{ID: ReasonBackup, Message: fmt.Sprintf("the last backup of %s failed: %s", subject, r.Error)}
+			why := state.Reason{ID: catalog.BackupFailed, Message: fmt.Sprintf("the last backup of %s failed: %s", subject, r.Error)}
 			return why.Advise("once the cause is gone, run `gitopsctl volume backup %s`", stack)
 		}
 		times = append(times, r.LastSuccess)
@@ -248,7 +249,7 @@ func (h history) problem(key string, now plan.Now) state.Reason {
 	last := slices.MaxFunc(times, time.Time.Compare)
 	if due := h.next(now, h.next(now, last)); !due.IsZero() && now.Wall.After(due) {
 		return state.Reason{
-			ID:      ReasonOverdue,
+			ID:      catalog.BackupOverdue,
 			Message: fmt.Sprintf("%s has not been backed up since %s", key, last.UTC().Format(time.RFC3339)),
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/volumes"
 )
@@ -54,7 +55,7 @@ func strandedNotices(v *state.View) (notices []api.Notice) {
 			message := fmt.Sprintf("the %s failed, and the services that use the data stay stopped until %s "+
 				"has put the previous data back", op.Summary(v), nodeName(v, node))
 			notices = append(notices, api.Notice{
-				Stack: op.Stack, Reason: state.Reason{ID: ReasonStranded, Message: message}, Severity: api.SeverityCritical,
+				Stack: op.Stack, Reason: state.Reason{ID: catalog.VolumeRestoreStranded, Message: message}, Severity: api.SeverityCritical,
 				Action: fmt.Sprintf("bring %s back, run `gitopsctl failover` if there is a standby copy, or run "+
 					"`gitopsctl volume restore %s --node-lost`", nodeName(v, node), op.Stack),
 			})

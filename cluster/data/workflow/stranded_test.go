@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -88,7 +89,9 @@ func TestNodeThatReturnsAfterARecoverySetsItsDataAside(t *testing.T) {
 	}
 	w.hangs = ""
 	w.run(0)
-	isNamed := func(n api.Notice) bool { return n.ID == ReasonRetired && strings.Contains(n.Action, "discard "+id) }
+	isNamed := func(n api.Notice) bool {
+		return n.ID == catalog.VolumeOldData && strings.Contains(n.Action, "discard "+id)
+	}
 	if op := w.operation(id); !op.OldData || op.Phase != Done || !slices.ContainsFunc(Notices(w.view(), w.now), isNamed) {
 		t.Errorf("the recovery is %+v, with the notices %v", op, Notices(w.view(), w.now))
 	}

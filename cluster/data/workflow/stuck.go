@@ -6,14 +6,12 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
 // This file raises the alarm for an operation that keeps services stopped and does not advance, and ends it on request.
-
-// ReasonStuck is the reason of that alarm.
-const ReasonStuck = "volume.holding"
 
 const (
 	// stuckTime is how long an operation may hold services without progress.
@@ -94,7 +92,7 @@ func stuckNotices(v *state.View, now plan.Now) (notices []api.Notice) {
 				" --force` to start them on the files as they are, which may be half restored"
 		}
 		notices = append(notices, api.Notice{
-			Stack: op.Stack, Reason: state.Reason{ID: ReasonStuck, Message: message}, Severity: api.SeverityCritical, Action: action,
+			Stack: op.Stack, Reason: state.Reason{ID: catalog.VolumeHolding, Message: message}, Severity: api.SeverityCritical, Action: action,
 		})
 	}
 	return notices

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/fixtures/scenario"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/migration"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -238,7 +239,7 @@ func TestUndoThatIsRefusedAfterTheStopStaysPaused(t *testing.T) {
 	w.fails = Swapping
 	w.push("b", withTag(text, "slow"))
 	w.run(time.Minute)
-	why := state.Reason{ID: plan.ReasonRouteErrors, Message: "it answers 500"}
+	why := state.Reason{ID: catalog.RouteErrors, Message: "it answers 500"}
 	w.apply(state.Item{state.Undos.Set(key, state.Undo{Task: SoleTaskOf(w.view(), key).ID, Why: why})})
 	w.run(0)
 	svc, _ := w.view().Services.Get(key)

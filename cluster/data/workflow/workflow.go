@@ -37,18 +37,8 @@ func init() { state.Declare(Repositories, Operations, Reports, histories, points
 
 // Reasons in events, holds and notices.
 const (
-	ReasonHeld      = "volume.held"
 	ReasonSucceeded = "volume.succeeded"
 	ReasonFailed    = "volume.failed"
-	ReasonBackup    = state.ReasonBackupFailed
-	ReasonOverdue   = "backup.overdue"
-	ReasonSuspect   = "backup.suspect"
-	ReasonRetention = "backup.retention-failed"
-	ReasonVerify    = "backup.verify-failed"
-	ReasonAbsent    = "backup.snapshot-missing"
-	ReasonRollback  = "volume.rollback-failed"
-	ReasonStranded  = "volume.restore-stranded"
-	ReasonRetired   = "volume.old-data"
 )
 
 // Kind is what an operation does.

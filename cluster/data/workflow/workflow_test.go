@@ -11,7 +11,7 @@ import (
 	"github.com/gitopsd/gitopsd/fixtures/scenario"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/accept"
-	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -145,7 +145,7 @@ func (w *world) runTasks() {
 			r.Phase = state.PhaseComplete
 		case strings.HasSuffix(spec.Main().Image, ":crash"), spec.Main().Image == w.crashingImage:
 			r.Phase = state.PhaseFailed
-			r.Ended = state.Reason{ID: converge.ReasonExit, Message: "exit code 1"}
+			r.Ended = state.Reason{ID: catalog.TaskExited, Message: "exit code 1"}
 			r.Failures = 1
 		case strings.HasSuffix(spec.Main().Image, ":slow"):
 			r.Health = state.HealthStarting
@@ -173,7 +173,7 @@ func (w *world) runAgents() {
 		if op.Phase == RollingBack && w.hangs != RollingBack && !op.IsRolledBack(w.view()) {
 			st, _ := w.view().Stacks.Get("shop")
 			deployment.Follow(&st.Value, *op.Rollback, w.now.Log)
-			st.Value.Pinned = &state.Reason{ID: plan.ReasonPinned}
+			st.Value.Pinned = &state.Reason{ID: catalog.StackPinned}
 			w.apply(state.Item{state.Set("shop", st.Value)})
 		}
 		for _, node := range op.pending(w.view()) {
@@ -253,7 +253,7 @@ func TestStoppedServiceStartsAgain(t *testing.T) {
 		w.fails = phase
 		w.start(Operation{Kind: Backup})
 		w.expect(trace, status.Healthy)
-		w.expectNotice(ReasonBackup)
+		w.expectNotice(catalog.BackupFailed)
 	}
 	w.fails, w.hangs = "", Snapshotting
 	w.start(Operation{Kind: Backup})
@@ -282,7 +282,7 @@ func TestScheduledBackupWaitsForAJobThatStartsDuringTheUpload(t *testing.T) {
 func TestScheduleRunsOnceAndStopsOneReplicaAtATime(t *testing.T) {
 	w := newWorld(t, manifest.Backup{Cron: "@daily", ClusterState: true}, "shop\n  db db:1 replicas=2 anonymous=/data")
 	w.now.Wall = w.now.Wall.AddDate(0, 0, 3)
-	w.expectNotice(ReasonOverdue)
+	w.expectNotice(catalog.BackupOverdue)
 	w.run(72 * time.Hour)
 	w.run(time.Hour)
 	w.expect("preparing snapshotting db:1 preparing snapshotting db:1 snapshotting", status.Healthy)
@@ -363,7 +363,7 @@ func TestLastSnapshotCoversAServiceThatAwaitedPruning(t *testing.T) {
 	w.push("b", settings+"shop\n  web web:1\n  big big:1 reserve=64GiB")
 	w.expectNotice("")
 	w.push("c", settings+"other\n  web web:1")
-	w.expectNotice(ReasonBackup)
+	w.expectNotice(catalog.BackupFailed)
 }
 
 func TestPruningWaitsForALastSnapshot(t *testing.T) {
@@ -380,7 +380,7 @@ func TestPruningWaitsForALastSnapshot(t *testing.T) {
 			}
 		}
 		w.push("b", settings+next)
-		w.expectNotice(ReasonBackup)
+		w.expectNotice(catalog.BackupFailed)
 		expect("while the snapshot fails", true, true)
 		w.push("c", settings+shop)
 		expect("after a revert", false, false)

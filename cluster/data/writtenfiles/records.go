@@ -11,16 +11,13 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
-	"github.com/gitopsd/gitopsd/cluster/deploy/diff"
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/cluster/runtime"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
-
-// ReasonEdited is given for a committed file that was changed in a writable mount.
-const ReasonEdited = "files.edited"
 
 const (
 	sweepInterval = 5 * time.Second
@@ -84,7 +81,7 @@ func writtenNotices(v *state.View) (out []api.Notice) {
 		}
 		name := v.NodeName(node)
 		if files.Replaced != "" {
-			add(diff.ReasonReplaced, api.SeverityInfo, "", "take what you need from "+files.Replaced+" on "+name+", then delete it",
+			add(catalog.FilesReplaced, api.SeverityInfo, "", "take what you need from "+files.Replaced+" on "+name+", then delete it",
 				"a newer version replaced files that were written to %s on %s", files.Source, name)
 		}
 		volume := volumeOf(v, node, files)
@@ -92,12 +89,12 @@ func writtenNotices(v *state.View) (out []api.Notice) {
 			continue
 		}
 		if files.UnseenBy != "" {
-			add(diff.ReasonUnshared, api.SeverityWarning, files.UnseenBy,
+			add(catalog.FilesUnshared, api.SeverityWarning, files.UnseenBy,
 				"mount ./"+files.Source+" in "+files.UnseenBy+" too, or a tmpfs to hide it",
 				"files written to %s do not reach %s, which has its own copy of the directory above", files.Source, files.UnseenBy)
 		}
 		if files.Unshared != "" {
-			add(diff.ReasonUnshared, api.SeverityWarning, "", "mount "+files.Unshared+" from a volume in both services",
+			add(catalog.FilesUnshared, api.SeverityWarning, "", "mount "+files.Unshared+" from a volume in both services",
 				"files written through the mount of %s do not reach the separate mount of %s", files.Source, files.Unshared)
 		}
 		here, away := usersOf(v, node, files)
@@ -108,12 +105,12 @@ func writtenNotices(v *state.View) (out []api.Notice) {
 			if len(files.EditedBinary) == 0 {
 				action += "; to discard the edits, run `gitopsctl volume reset " + manifest.ShellWord(volume) + "`"
 			}
-			add(ReasonEdited, api.SeverityInfo, here[0], action, "committed files of %s were edited on %s, including %s",
+			add(catalog.FilesEdited, api.SeverityInfo, here[0], action, "committed files of %s were edited on %s, including %s",
 				files.Source, name, strings.Join(texts, ", "))
 		}
 		switch {
 		case len(here)+len(away) == 0 && !mountsSource(v, files):
-			add(diff.ReasonLeftBehind, api.SeverityInfo, "", "take what you need from "+files.Path+" on "+name+
+			add(catalog.FilesLeftBehind, api.SeverityInfo, "", "take what you need from "+files.Path+" on "+name+
 				", then run `gitopsctl volume rm "+manifest.ShellWord(volume)+"`",
 				"the files that were written to %s on %s are no longer mounted", files.Source, name)
 		case len(away) > 0:
@@ -122,7 +119,7 @@ func writtenNotices(v *state.View) (out []api.Notice) {
 			if slices.Contains(here, service) { // replicas are expected to differ
 				severity = api.SeverityInfo
 			}
-			add(diff.ReasonLeftBehind, severity, service, "run the service on "+name+", or copy the files from "+files.Path+" to a volume",
+			add(catalog.FilesLeftBehind, severity, service, "run the service on "+name+", or copy the files from "+files.Path+" to a volume",
 				"%s runs on another node without the files that were written to %s on %s", service, files.Source, name)
 		}
 	}

@@ -19,7 +19,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/control/transfer"
 	"github.com/gitopsd/gitopsd/cluster/control/vault"
@@ -34,9 +33,7 @@ import (
 
 // Reason IDs set by admission.
 const (
-	ReasonFetch     = api.ReasonSourceUnreachable
 	ReasonNewPolicy = "policy.changed"
-	ReasonNoPolicy  = "policy.missing"
 )
 
 // Config holds the dependencies of a [Reviewer].

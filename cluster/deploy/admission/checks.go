@@ -9,6 +9,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -24,8 +25,8 @@ const (
 
 // problemAfter says how long a wait may last before it is a problem.
 var problemAfter = map[string]time.Duration{
-	state.ReasonCheckFailed: 0, state.ReasonCheckMissing: 30 * time.Minute, state.ReasonCheckUnknown: 30 * time.Minute,
-	state.ReasonCheckPending: 6 * time.Hour,
+	catalog.SourceCheckFailed: 0, catalog.SourceCheckMissing: 30 * time.Minute, catalog.SourceCheckUnknown: 30 * time.Minute,
+	catalog.SourceCheckPending: 6 * time.Hour,
 }
 
 // CheckReader is an optional interface of [Sources].

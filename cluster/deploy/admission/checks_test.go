@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -16,21 +17,21 @@ func TestWhenAWaitForChecksIsAProblem(t *testing.T) {
 		commit, reason string
 		isProblem      bool
 	}{
-		{0, "a", state.ReasonCheckMissing, false},
-		{29 * time.Minute, "a", state.ReasonCheckMissing, false},
-		{time.Minute, "a", state.ReasonCheckMissing, true},
-		{0, "b", state.ReasonCheckMissing, false},
-		{0, "b", state.ReasonCheckPending, false},
-		{time.Hour, "b", state.ReasonCheckPending, false},
-		{0, "b", state.ReasonCheckUnknown, false}, // a short outage during a long build
-		{0, "b", state.ReasonCheckFailed, true},
-		{0, "b", state.ReasonCheckPending, true}, // a rerun is no recovery
-		{0, "b", state.ReasonCheckSkipped, false},
-		{24 * time.Hour, "b", state.ReasonCheckSkipped, false},
-		{0, "b", state.ReasonCheckUnknown, false},
-		{30 * time.Minute, "b", state.ReasonCheckUnknown, true},
-		{0, "c", state.ReasonCheckPending, false},
-		{6 * time.Hour, "c", state.ReasonCheckPending, true},
+		{0, "a", catalog.SourceCheckMissing, false},
+		{29 * time.Minute, "a", catalog.SourceCheckMissing, false},
+		{time.Minute, "a", catalog.SourceCheckMissing, true},
+		{0, "b", catalog.SourceCheckMissing, false},
+		{0, "b", catalog.SourceCheckPending, false},
+		{time.Hour, "b", catalog.SourceCheckPending, false},
+		{0, "b", catalog.SourceCheckUnknown, false}, // a short outage during a long build
+		{0, "b", catalog.SourceCheckFailed, true},
+		{0, "b", catalog.SourceCheckPending, true}, // a rerun is no recovery
+		{0, "b", catalog.SourceCheckSkipped, false},
+		{24 * time.Hour, "b", catalog.SourceCheckSkipped, false},
+		{0, "b", catalog.SourceCheckUnknown, false},
+		{30 * time.Minute, "b", catalog.SourceCheckUnknown, true},
+		{0, "c", catalog.SourceCheckPending, false},
+		{6 * time.Hour, "c", catalog.SourceCheckPending, true},
 	} {
 		now = now.Add(step.after)
 		wait = nextWait(wait, state.CheckWait{

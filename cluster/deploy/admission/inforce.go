@@ -10,6 +10,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/policy"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -20,12 +21,6 @@ import (
 const policyFiles state.Records[string] = "policy-files"
 
 func init() { state.Declare(policyFiles) }
-
-// Reason IDs of the notices about policy.
-const (
-	ReasonExemptionEnds = "policy.exemption-ends"
-	ReasonOtherPolicy   = "policy.differs"
-)
 
 // exemptionWarning is how long before its end an exemption is announced.
 const exemptionWarning = 14 * 24 * time.Hour
@@ -118,7 +113,7 @@ func (rv *Reviewer) Notices(v *state.View) []api.Notice {
 		message := fmt.Sprintf("the exemption of %s from %s ends after %s; the stack then keeps running, but can start nothing new",
 			name, exemptedRule(&e.Value.Wanted), lastDay)
 		notices = append(notices, api.Notice{
-			Stack: name, Reason: state.Reason{ID: ReasonExemptionEnds, Message: message},
+			Stack: name, Reason: state.Reason{ID: catalog.PolicyExemptionEnds, Message: message},
 			Action: "change the stack, or extend until in " + policy.ExemptionsFile,
 		})
 	}
@@ -129,7 +124,7 @@ func (rv *Reviewer) Notices(v *state.View) []api.Notice {
 		notices = append(notices, api.Notice{
 			Node: node, Action: "give every server the same files, or use `gitopsctl source add --policy`",
 			Reason: state.Reason{
-				ID: ReasonOtherPolicy, Message: "the policy directory of " + node + " differs from the leader's, which is in force",
+				ID: catalog.PolicyDiffers, Message: "the policy directory of " + node + " differs from the leader's, which is in force",
 			},
 		})
 	}

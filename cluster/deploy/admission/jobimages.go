@@ -13,15 +13,13 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control/vault"
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/cluster/runtime"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/team"
 )
 
 // This file warns about scheduled jobs whose images are missing, which would otherwise show only when they are due. It
 // pulls and pins nothing.
-
-// ReasonJobImage is the reason ID of that warning.
-const ReasonJobImage = "job.image-missing"
 
 const (
 	jobImagesFormat = 13
@@ -155,7 +153,7 @@ func jobImageNotices(v *state.View) (notices []api.Notice) {
 	for key, e := range missingJobImages.All(v) {
 		notice := api.Notice{
 			Stack: e.Value.Stack, Service: e.Value.Service,
-			Reason: state.Reason{ID: ReasonJobImage, Message: "the next run of " + key + " would fail: " + e.Value.Message},
+			Reason: state.Reason{ID: catalog.JobImageMissing, Message: "the next run of " + key + " would fail: " + e.Value.Message},
 			Action: "check the name and tag, push the image, or run `gitopsctl registry login`",
 		}
 		if mayNodeHaveLogin(v, e.Value) {

@@ -10,7 +10,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control/vault"
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/cluster/runtime"
-	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/team"
@@ -75,8 +75,8 @@ func (rv *Reviewer) RetryLateImages(
 // there are none.
 func findImageRetry(v *state.View, stack string, now time.Time) (imageRetry, []plannedImage) {
 	last := wantedRollback(v, stack)
-	isDenied := last.Reason.ID == taskrun.ReasonImageDenied
-	if !isDenied && last.Reason.ID != taskrun.ReasonImageMissing {
+	isDenied := last.Reason.ID == catalog.ImageDenied
+	if !isDenied && last.Reason.ID != catalog.ImageMissing {
 		return imageRetry{}, nil
 	}
 	images := imagesToPull(v, stack, last.Release, isDenied)

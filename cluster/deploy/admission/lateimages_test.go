@@ -8,7 +8,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
-	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -59,7 +59,7 @@ func TestNewLoginRetriesOnce(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			yesterday := time.Now().Add(-24 * time.Hour)
 			stack := state.Stack{Name: "shop", Source: "home", Wanted: state.Wanted{Release: "r2"}, Outcome: state.Outcome{
-				Kind: state.RolledBack, Release: "r2", Reason: state.Reason{ID: taskrun.ReasonImageDenied},
+				Kind: state.RolledBack, Release: "r2", Reason: state.Reason{ID: catalog.ImageDenied},
 				Started: yesterday, Ended: yesterday,
 			}}
 			if c.edit != nil {
@@ -127,7 +127,7 @@ func TestOnlyAPreviewWaitsForItsImageBeyondAnHour(t *testing.T) {
 	for source, want := range map[string]int{"home": 0, "home#1": 1} {
 		leader := leaderWith(t,
 			state.Set("shop", state.Stack{Name: "shop", Source: source, Wanted: state.Wanted{Release: "r2"}, Outcome: state.Outcome{
-				Kind: state.RolledBack, Release: "r2", Reason: state.Reason{ID: taskrun.ReasonImageMissing},
+				Kind: state.RolledBack, Release: "r2", Reason: state.Reason{ID: catalog.ImageMissing},
 			}}),
 			state.Set("r2", state.Release{Services: map[string]string{"web": "s2"}}),
 			state.Set("s2", state.Spec{Service: manifest.Service{Containers: []manifest.Container{{Image: "pushed:1"}}}}),

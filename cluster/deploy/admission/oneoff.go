@@ -10,8 +10,8 @@ import (
 	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/accept"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/operate"
-	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -60,7 +60,7 @@ func denialOf(findings ...[]manifest.Problem) error {
 	if !manifest.HasErrors(review.Findings) {
 		return nil
 	}
-	return api.Deniedf(rollout.ReasonPolicy, "denied by policy: %s", firstError(review))
+	return api.Deniedf(catalog.PolicyDenied, "denied by policy: %s", firstError(review))
 }
 
 // RenderWithService renders a stack at a commit with one more service enabled, evaluates policy for starting that
@@ -145,7 +145,7 @@ func (rv *Reviewer) reviewStart(
 ) (accept.Review, error) {
 	engine, err := rv.activePolicy()
 	if err != nil {
-		return accept.Review{}, api.Deniedf(ReasonNoPolicy, "%v", err)
+		return accept.Review{}, api.Deniedf(catalog.PolicyMissing, "%v", err)
 	}
 	stack, _ := rv.View().Stacks.Get(spec.Name)
 	start := policy.Item{Action: policy.ActionStart, Stack: spec.Name, Service: service, Cause: policy.CausePerson}
@@ -188,7 +188,7 @@ func (rv *Reviewer) CheckOverrides(ctx context.Context, t *state.Task, overrides
 	for _, p := range after.Findings {
 		isNew := isPolicyError(p) || !slices.Contains(before.Findings, p)
 		if p.Severity == manifest.Error && isNew && p.Rule != ruleLiteralSecrets {
-			return api.Deniedf(rollout.ReasonPolicy, "denied by policy, with the options of this command: %s", p)
+			return api.Deniedf(catalog.PolicyDenied, "denied by policy, with the options of this command: %s", p)
 		}
 	}
 	return nil

@@ -6,6 +6,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/policy"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -39,7 +40,7 @@ func (rv *Reviewer) CheckOperation(
 	}
 	engine, err := rv.activePolicy()
 	if err != nil {
-		return nil, api.Deniedf(ReasonNoPolicy, "%v", err)
+		return nil, api.Deniedf(catalog.PolicyMissing, "%v", err)
 	}
 	spec := AppliedSpec(v, e.Value)
 	if !deploys {

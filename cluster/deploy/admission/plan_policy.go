@@ -11,8 +11,8 @@ import (
 	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/accept"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
-	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -98,7 +98,7 @@ func (rv *Reviewer) compileBundle(
 		engine, err = rv.compile(ctx, proposal.Source)
 	}
 	if err != nil {
-		return nil, nil, policy.Problems(accept.ReasonBadPolicy, err)
+		return nil, nil, policy.Problems(catalog.PolicyBroken, err)
 	}
 	return engine, &proposal, nil
 }
@@ -162,7 +162,7 @@ func addPolicyEffect(out *api.Preview, stack *state.Stack, before, after accept.
 	switch {
 	case after.Deny && !before.Deny:
 		step.Action = plan.ActBlock
-		step.Reason = state.Reason{ID: rollout.ReasonPolicy, Message: "it keeps running, but can start nothing new"}
+		step.Reason = state.Reason{ID: catalog.PolicyDenied, Message: "it keeps running, but can start nothing new"}
 		out.Steps = append(out.Steps, step)
 	case before.Deny && !after.Deny:
 		step.Action = plan.ActAccept

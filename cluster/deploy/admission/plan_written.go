@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/cluster/deploy/filediff"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
@@ -51,7 +52,7 @@ func addCopyWarnings(v *state.View, steps []plan.Step, findings mountFindings) {
 		if !isCopy || len(deployment.HoldsOn(v, change.Stack, change.Service)) > 0 {
 			continue
 		}
-		why := state.Reason{ID: "files.left-behind", Message: "it is not stopped, so its copied data may lack the latest writes"}.
+		why := state.Reason{ID: catalog.FilesLeftBehind, Message: "it is not stopped, so its copied data may lack the latest writes"}.
 			Advise("stop it before you copy the data")
 		for i := range steps {
 			s := &steps[i]
@@ -123,7 +124,7 @@ func findWorkCopy(s *manifest.Service, source string) (found *manifest.Mount) {
 
 func explainLoss(files volumes.WrittenFiles, node string, was manifest.Mount, next *manifest.Mount, open filediff.Opener) state.Reason {
 	if next == nil || next.Dir != was.Dir {
-		return state.Reason{ID: "files.left-behind", Message: fmt.Sprintf(
+		return state.Reason{ID: catalog.FilesLeftBehind, Message: fmt.Sprintf(
 			"the files that were written to %s on %s will no longer be mounted; they stay on that node", files.Source, node)}
 	}
 	if next.Digest == "" { // everything that was written stays
@@ -141,6 +142,6 @@ func explainLoss(files volumes.WrittenFiles, node string, was manifest.Mount, ne
 	if len(changed) == 0 {
 		return state.Reason{}
 	}
-	return state.Reason{ID: "files.replaced", Message: fmt.Sprintf(
+	return state.Reason{ID: catalog.FilesReplaced, Message: fmt.Sprintf(
 		"the commit %s what was written to %s on %s; the written version is kept on that node", verb, state.ListSome(changed), node)}
 }

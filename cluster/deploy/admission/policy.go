@@ -9,7 +9,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/policy"
-	"github.com/gitopsd/gitopsd/reconcile/accept"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/team"
@@ -73,7 +73,7 @@ func (rv *Reviewer) compilePolicy(ctx context.Context, s state.Source, loaded *L
 		err = engine.Unused()
 	}
 	if err != nil {
-		loaded.Bundle.Problems = append(loaded.Bundle.Problems, policy.Problems(accept.ReasonBadPolicy, err)...)
+		loaded.Bundle.Problems = append(loaded.Bundle.Problems, policy.Problems(catalog.PolicyBroken, err)...)
 	}
 	if err == nil || isAccepted {
 		in.engine = engine

@@ -13,6 +13,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/accept"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/operate"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
@@ -189,7 +190,7 @@ func keptSteps(v *state.View, b *manifest.Bundle, steps []plan.Step) (out []plan
 			out = append(out, plan.Step{
 				Action: plan.ActUpdate, Cause: plan.CausePrune, Source: b.Source, Stack: stack, Service: service,
 				Revision: b.Revision, Reason: state.Reason{
-					ID: plan.ReasonPruned, Message: "no longer in Git, but keeps running because pruning is off",
+					ID: catalog.ReasonPrune, Message: "no longer in Git, but keeps running because pruning is off",
 				},
 			})
 		}

@@ -8,8 +8,8 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/policy"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/images"
-	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/team"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -24,7 +24,7 @@ func (rv *Reviewer) ResolveImages(
 	}
 	engine, err := rv.activePolicy()
 	if err != nil {
-		return nil, api.Deniedf(ReasonNoPolicy, "%v", err)
+		return nil, api.Deniedf(catalog.PolicyMissing, "%v", err)
 	}
 	ctx = runtime.PullAs(ctx, team.ScopeOfStack(rv.View(), stack.Name))
 	// Services that share a tag share one lookup, and so get the same digest.
@@ -66,7 +66,7 @@ func (rv *Reviewer) ResolveImages(
 		return nil, err
 	}
 	if review.Deny {
-		return nil, api.Deniedf(rollout.ReasonPolicy, "policy denies the new images: %s", firstError(review))
+		return nil, api.Deniedf(catalog.PolicyDenied, "policy denies the new images: %s", firstError(review))
 	}
 	return resolved, nil
 }

@@ -8,9 +8,9 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/policy"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/compat"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
-	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -111,7 +111,7 @@ func (p *Pipeline) reviewStoredStacks(ctx context.Context) error {
 		next.Wanted.Decision = state.DecisionBlocked
 		next.Wanted.Problems = compat.WithDeferralNotices(slices.Clip(r.Findings), w.Problems)
 		next.Wanted.Verdict = state.Verdict{Policy: r.Policy, Deny: true, Until: r.Until}
-		next.Wanted.Reasons = []state.Reason{{ID: rollout.ReasonPolicy, Message: firstError(r)}}
+		next.Wanted.Reasons = []state.Reason{{ID: catalog.PolicyDenied, Message: firstError(r)}}
 		plan := plan.Plan{
 			Steps: []plan.Step{
 				{

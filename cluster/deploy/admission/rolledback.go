@@ -10,8 +10,8 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/policy"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
-	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -114,7 +114,7 @@ func (rv *Reviewer) findDenial(
 	if err != nil || !manifest.HasErrors(r.Findings) {
 		return nil, err
 	}
-	return &state.Reason{ID: rollout.ReasonPolicy, Message: firstError(r)}, nil
+	return &state.Reason{ID: catalog.PolicyDenied, Message: firstError(r)}, nil
 }
 
 // RunningSpec returns the applied release of a stack, with the previous version of each service that was rolled back.

@@ -18,6 +18,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/deploy/localsource"
 	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile/accept"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -269,9 +270,9 @@ func (p *Pipeline) RecordError(ctx context.Context, source string, cause error) 
 		return nil
 	}
 	e, ok := p.View().Sources.Get(source)
-	why := state.Reason{ID: ReasonFetch, Message: cause.Error()}
+	why := state.Reason{ID: catalog.SourceFetch, Message: cause.Error()}
 	if errors.Is(cause, errNoPolicy) {
-		why.ID = ReasonNoPolicy
+		why.ID = catalog.PolicyMissing
 	}
 	if !ok || (e.Value.Trouble != nil && *e.Value.Trouble == why) {
 		return nil

@@ -15,19 +15,12 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control/peer"
 	"github.com/gitopsd/gitopsd/cluster/deploy/filediff"
 	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
-	"github.com/gitopsd/gitopsd/reconcile/accept"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
-)
-
-// Reasons about files that programs wrote to a mount from the repository.
-const (
-	ReasonLeftBehind = "files.left-behind"
-	ReasonReplaced   = "files.replaced"
-	ReasonUnshared   = "files.unshared"
 )
 
 // planTimeout bounds fetching and rendering a held revision.
@@ -73,7 +66,7 @@ func (c *comparison) compareStack(ctx context.Context, name string) (out []api.D
 	if len(st.Unapplied) > 0 {
 		d := difference(name, "", manifest.Revision{}, asDrift(st.Unapplied))
 		d.Git = st.Revision
-		d.Reason = st.Reasons[slices.IndexFunc(st.Reasons, func(why state.Reason) bool { return why.ID == state.ReasonNetworkKept })]
+		d.Reason = st.Reasons[slices.IndexFunc(st.Reasons, func(why state.Reason) bool { return why.ID == catalog.NetworkKept })]
 		out = append(out, d)
 	}
 	if st.Sync != status.Synced {
@@ -88,7 +81,7 @@ func (c *comparison) findKept(status *status.StackStatus, listed []api.Differenc
 	add := func(service string, running manifest.Revision) {
 		d := difference(status.Name, service, running, onlyRunning)
 		d.Git = status.Revision
-		d.Reason = state.Reason{ID: plan.ReasonPruned, Message: "no longer in Git; kept because pruning is off"}
+		d.Reason = state.Reason{ID: catalog.ReasonPrune, Message: "no longer in Git; kept because pruning is off"}
 		if !slices.ContainsFunc(listed, func(other api.Difference) bool { return other.Task == d.Task }) {
 			out = append(out, d)
 		}
@@ -145,7 +138,7 @@ func (c *comparison) findStopped(status *status.StackStatus) (out []api.Differen
 		replicas := state.Drift{Path: "replicas", Have: "0", Want: strconv.Itoa(svc.Desired)}
 		isFinished := svc.Completed >= svc.Desired
 		switch {
-		case !isStopped || svc.Reason.ID == plan.ReasonPruned:
+		case !isStopped || svc.Reason.ID == catalog.ReasonPrune:
 		case svc.Schedule != nil && !svc.Schedule.Suspend:
 			add(svc.Name, hold.Reason.Message, state.Drift{Path: "schedule", Have: "stopped", Want: "active"})
 		case !isFinished:
@@ -181,7 +174,7 @@ func (c *comparison) compareVersions(ctx context.Context, st *status.StackStatus
 			why.Message += "; cannot compare with Git: " + p.err.Error()
 		}
 		isRunning = isRunning && p.err == nil && !slices.ContainsFunc(p.Steps, func(s plan.Step) bool {
-			return s.Stack == name || s.Reason.ID == accept.ReasonUnsigned
+			return s.Stack == name || s.Reason.ID == catalog.SourceUnsigned
 		})
 	case stack.Removing || wanted == nil:
 		out = c.compareRelease(stack, state.Release{})

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api/report"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -23,15 +24,15 @@ type ciReport struct {
 func (r ciReport) result() string {
 	text := cmp.Or(r.Conclusion, r.State, r.Status)
 	if text == "skipped" || r.Description == "Has been skipped" { // older Gitea and Forgejo report that as a success
-		return state.ReasonCheckSkipped
+		return catalog.SourceCheckSkipped
 	}
 	switch text {
 	case Success, "neutral":
 		return Success
 	case Failure, "failed", "error", "warning", "canceled", "cancelled", "timed_out", "action_required", "stale":
-		return state.ReasonCheckFailed
+		return catalog.SourceCheckFailed
 	}
-	return state.ReasonCheckPending
+	return catalog.SourceCheckPending
 }
 
 // ciResults has the result of each check, by its name.
@@ -39,7 +40,7 @@ type ciResults map[string]string
 
 // add records the newest status of each name. Runs of one name all count, because each event or workflow adds one.
 func (results ciResults) add(reports []ciReport, areRuns bool) {
-	order := []string{state.ReasonCheckSkipped, Success, state.ReasonCheckPending, state.ReasonCheckFailed}
+	order := []string{catalog.SourceCheckSkipped, Success, catalog.SourceCheckPending, catalog.SourceCheckFailed}
 	for _, r := range slices.SortedFunc(slices.Values(reports), func(a, b ciReport) int { return cmp.Compare(b.ID, a.ID) }) {
 		name := cmp.Or(r.Context, r.Name)
 		newer, hasNewer := results[name]
@@ -84,24 +85,24 @@ func ReadChecks(ctx context.Context, client Client, commit string, names []strin
 	}
 	nameOf := map[string]string{} // by result
 	for _, name := range names {
-		nameOf[cmp.Or(results[name], state.ReasonCheckMissing)] = name
+		nameOf[cmp.Or(results[name], catalog.SourceCheckMissing)] = name
 	}
-	missing := nameOf[state.ReasonCheckMissing]
+	missing := nameOf[catalog.SourceCheckMissing]
 	switch {
 	case isDenied(err) && missing != "": // a token that cannot read check runs may still read statuses
-		return reason(state.ReasonCheckUnknown, "has checks that the token cannot read (%v); give it read access to "+
+		return reason(catalog.SourceCheckUnknown, "has checks that the token cannot read (%v); give it read access to "+
 			"commit statuses, and on GitHub to Checks", err)
 	case err != nil && !isDenied(err):
-		return reason(state.ReasonCheckUnknown, "has checks that cannot be read: %v", err)
-	case nameOf[state.ReasonCheckFailed] != "":
-		return reason(state.ReasonCheckFailed, "is not deployed: its check %q has failed", nameOf[state.ReasonCheckFailed])
+		return reason(catalog.SourceCheckUnknown, "has checks that cannot be read: %v", err)
+	case nameOf[catalog.SourceCheckFailed] != "":
+		return reason(catalog.SourceCheckFailed, "is not deployed: its check %q has failed", nameOf[catalog.SourceCheckFailed])
 	case missing != "":
-		return reason(state.ReasonCheckMissing, "has no check %q yet (it has: %.500s)", missing,
+		return reason(catalog.SourceCheckMissing, "has no check %q yet (it has: %.500s)", missing,
 			cmp.Or(strings.Join(state.Keys(results), ", "), "none"))
-	case nameOf[state.ReasonCheckPending] != "":
-		return reason(state.ReasonCheckPending, "waits for its check %q", nameOf[state.ReasonCheckPending])
-	case nameOf[state.ReasonCheckSkipped] != "":
-		return reason(state.ReasonCheckSkipped, "is not deployed: its check %q was skipped", nameOf[state.ReasonCheckSkipped])
+	case nameOf[catalog.SourceCheckPending] != "":
+		return reason(catalog.SourceCheckPending, "waits for its check %q", nameOf[catalog.SourceCheckPending])
+	case nameOf[catalog.SourceCheckSkipped] != "":
+		return reason(catalog.SourceCheckSkipped, "is not deployed: its check %q was skipped", nameOf[catalog.SourceCheckSkipped])
 	}
 	return state.Reason{}
 }

@@ -18,12 +18,10 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/cluster/data/disklook"
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
-
-// ReasonLocal is the reason of the notice.
-const ReasonLocal = "source.local"
 
 const (
 	askTimeout = 5 * time.Second
@@ -77,7 +75,7 @@ func findChanges(ctx context.Context, host feature.Host, v *state.View) (items [
 func notices(v *state.View) (all []api.Notice) {
 	for name, e := range surveys.All(v) {
 		if src, _ := v.Sources.Get(name); dirOf(&src.Value) != "" {
-			why := state.Reason{ID: ReasonLocal, Message: "source " + name + ": " + e.Value.describe(dirOf(&src.Value))}
+			why := state.Reason{ID: catalog.SourceLocal, Message: "source " + name + ": " + e.Value.describe(dirOf(&src.Value))}
 			all = append(all, api.Notice{Reason: why, Severity: api.SeverityInfo, Action: adviseURL(name)})
 		}
 	}

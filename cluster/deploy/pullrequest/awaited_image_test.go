@@ -9,6 +9,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/deploy/forge"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -59,7 +60,7 @@ func TestPlanWaitsForTheImageOfItsCommit(t *testing.T) {
 }
 
 func TestPreviewWithoutItsImageHasNotFailed(t *testing.T) {
-	p := api.Progress{End: api.EndRolledBack, Label: "Waiting for image", Reason: state.Reason{ID: state.ReasonImageMissing}}
+	p := api.Progress{End: api.EndRolledBack, Label: "Waiting for image", Reason: state.Reason{ID: catalog.ImageMissing}}
 	if got := resultOf(p); got.check != forge.Pending || got.label != p.Label || strings.Contains(got.why, "not found") {
 		t.Errorf("got %+v", got)
 	}

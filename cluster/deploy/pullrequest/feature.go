@@ -22,12 +22,10 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
 	"github.com/gitopsd/gitopsd/cluster/deploy/forge"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
-
-// ReasonForge is the reason ID for a failure to review pull requests.
-const ReasonForge = "forge.failed"
 
 const actor = "forge"
 
@@ -123,7 +121,7 @@ func notices(v *state.View) (out []api.Notice) {
 	for source, e := range statuses.All(v) {
 		if e.Value.Error != "" {
 			message := "failed to review the pull requests of source " + source + ": " + e.Value.Error
-			out = append(out, api.Notice{Reason: state.Reason{ID: ReasonForge, Message: message}})
+			out = append(out, api.Notice{Reason: state.Reason{ID: catalog.ForgeFailed, Message: message}})
 		}
 	}
 	return out

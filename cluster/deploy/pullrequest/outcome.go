@@ -15,10 +15,8 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/deploy/forge"
 	"github.com/gitopsd/gitopsd/cluster/status/explain"
 	"github.com/gitopsd/gitopsd/cluster/status/verdict"
-	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/answers"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
-	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -65,7 +63,7 @@ func publicReason(why state.Reason) string {
 	}
 	if cause := why.Summary(); cause != "" {
 		entry.Title += ": " + cause
-		if why.ID == converge.ReasonExit || why.ID == converge.ReasonOOM { // the title only repeats it
+		if why.ID == catalog.TaskExited || why.ID == catalog.TaskOOM { // the title only repeats it
 			entry.Title = cause
 		}
 	}
@@ -261,7 +259,7 @@ func heldResult(src state.Source) result {
 }
 
 func ownedResult(stack string) result {
-	return resultOf(api.Progress{Stack: stack, End: api.EndBlocked, Reason: state.Reason{ID: accept.ReasonOwned}})
+	return resultOf(api.Progress{Stack: stack, End: api.EndBlocked, Reason: state.Reason{ID: catalog.StackOwned}})
 }
 
 // stackResult returns the outcome of the first rollout that included the merge and was not superseded. Without one,

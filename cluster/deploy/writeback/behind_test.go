@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/deploy/forge"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -104,7 +105,7 @@ func TestBranchesThatAreBehindAreProposedInTurn(t *testing.T) {
 				}
 			}
 			for _, n := range notices(w.View()) {
-				if n.Reason.ID == ReasonFailed && n.Stack+"/web" != w.failing {
+				if n.Reason.ID == catalog.WritebackFailed && n.Stack+"/web" != w.failing {
 					t.Fatalf("minute %d: %+v", minute, n)
 				}
 			}

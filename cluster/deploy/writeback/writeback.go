@@ -21,14 +21,9 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
-)
-
-// Reason IDs of notices.
-const (
-	ReasonAvailable = "image.available"
-	ReasonFailed    = "writeback.failed"
 )
 
 const (
@@ -125,13 +120,13 @@ func notices(v *state.View) (out []api.Notice) {
 		for name, e := range records.All(v) {
 			_, name, _ = strings.Cut(name, "/")
 			if r := e.Value; r.Error != "" {
-				add(r.Stack, ReasonFailed, api.SeverityWarning, fmt.Sprintf("%s %s failed: %s", records, name, r.Error))
+				add(r.Stack, catalog.WritebackFailed, api.SeverityWarning, fmt.Sprintf("%s %s failed: %s", records, name, r.Error))
 			}
 			if r := e.Value; r.Unsigned != "" {
-				add(r.Stack, ReasonAvailable, api.SeverityInfo, fmt.Sprintf("an update of %s waits: %s", name, r.Unsigned))
+				add(r.Stack, catalog.ImageAvailable, api.SeverityInfo, fmt.Sprintf("an update of %s waits: %s", name, r.Unsigned))
 			}
 			if r := e.Value; r.Available != "" {
-				add(r.Stack, ReasonAvailable, api.SeverityInfo, fmt.Sprintf("%s can be updated to %s", name, r.Available))
+				add(r.Stack, catalog.ImageAvailable, api.SeverityInfo, fmt.Sprintf("%s can be updated to %s", name, r.Available))
 			}
 		}
 	}

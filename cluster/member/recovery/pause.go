@@ -3,13 +3,13 @@ package recovery
 import (
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
 // Reason IDs of a restore into the same cluster.
 const (
-	ReasonPending = "restore.pending"
 	ReasonResumed = "restore.resumed"
 )
 
@@ -40,7 +40,7 @@ func findPause(v *state.View) (p pause, paused bool) {
 		if !paused {
 			p.backupAt = e.At
 		}
-		p.why, paused = e.Value.Reason, e.Value.Reason.ID == ReasonPending
+		p.why, paused = e.Value.Reason, e.Value.Reason.ID == catalog.RestorePending
 	}
 	return p, paused
 }

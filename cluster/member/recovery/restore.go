@@ -13,6 +13,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/store"
 	"github.com/gitopsd/gitopsd/cluster/store/blob"
 	"github.com/gitopsd/gitopsd/cluster/store/seal"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/volumes"
@@ -83,7 +84,7 @@ func (to Restoring) restore(r io.Reader) (Restored, error) {
 			h.Made.UTC().Format(time.RFC3339)),
 	}
 	if to.Cluster == "" {
-		why.ID = ReasonPending
+		why.ID = catalog.RestorePending
 		why.Message += "; scheduling is paused while the surviving nodes are checked"
 	}
 	items := []state.Item{restoreEvent(plan.Now{Log: v.At, Wall: to.Now}, "root", to.Log.ID, why)}

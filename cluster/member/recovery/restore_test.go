@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gitopsd/gitopsd/reconcile/plan"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -14,7 +14,7 @@ import (
 func TestVolumesAreSpared(t *testing.T) {
 	facts := state.New()
 	db := state.Spec{Service: manifest.Service{Name: "db", Containers: []manifest.Container{{Name: "db", Mounts: []manifest.Mount{{Kind: manifest.MountVolume, Source: "used"}}}}}}
-	why := &state.Reason{ID: plan.ReasonPruned}
+	why := &state.Reason{ID: catalog.ReasonPrune}
 	removing := state.Volume{
 		Name:     "old",
 		Kind:     manifest.MountVolume,

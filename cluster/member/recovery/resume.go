@@ -9,6 +9,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -143,7 +144,7 @@ func (r *Resumer) compareWithGit(ctx context.Context, sv *survivors, workersMiss
 }
 
 func (r *Resumer) recordObstacle(ctx context.Context, obstacle state.Reason) error {
-	why := state.Reason{ID: ReasonPending, Message: "scheduling is paused after a restore: "}.Quote(obstacle)
+	why := state.Reason{ID: catalog.RestorePending, Message: "scheduling is paused after a restore: "}.Quote(obstacle)
 	if recorded, paused := Pending(r.View()); !paused || recorded.SameAs(why) {
 		return nil
 	}

@@ -8,14 +8,12 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/cluster/network"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
-
-// ReasonPolicyFailed is the reason ID for network policy that a node could not install.
-const ReasonPolicyFailed = "network.policy-failed"
 
 // Firewall is an optional extension of [Network] that enforces network policy.
 type Firewall interface {
@@ -57,7 +55,7 @@ func (m *Manager) applyPolicy(
 func withOneOffs(view *state.View, all []endpoints.Service) []endpoints.Service {
 	all = slices.Clip(all)
 	for id, e := range view.Tasks.All() {
-		if e.Value.Why.ID == converge.ReasonOneOff {
+		if e.Value.Why.ID == catalog.TaskOneOff {
 			task := endpoints.Task{Task: &view.Tasks.Ref(id).Value, Manifest: view.ServiceSpec(e.Value.Spec)}
 			task.Machine = endpoints.MachineOf(view, task.Task)
 			all = append(all, endpoints.Service{Tasks: []endpoints.Task{task}})
@@ -68,7 +66,7 @@ func withOneOffs(view *state.View, all []endpoints.Service) []endpoints.Service 
 
 // reportUnenforced records one event for each stack with a guarded task on this node.
 func (m *Manager) reportUnenforced(view *state.View, p network.Policy, cause error) {
-	why := state.Reason{ID: ReasonPolicyFailed, Message: "is not protected by network policy: " + cause.Error()}
+	why := state.Reason{ID: catalog.NetworkPolicyFailed, Message: "is not protected by network policy: " + cause.Error()}
 	reported := map[string]bool{}
 	for _, e := range p.Guarded {
 		if t, _ := view.Tasks.Get(e.Task); !reported[t.Value.Stack] {

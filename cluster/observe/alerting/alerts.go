@@ -120,10 +120,10 @@ func (s *Assessment) restate(c api.Concern) api.Concern {
 		c.Severity = api.SeverityCritical
 		c.Subject = state.ServiceKey(c.Stack, stack.Sites[at].Service)
 		c.Title += ", and " + stack.Sites[at].URL + " fails"
-	case c.Reason == verdict.ReasonProxyStopped: // one message stands for all stacks
+	case c.Reason == catalog.SiteProxyStopped: // one message stands for all stacks
 		c.CausedBy = stack.StoppedProxy
 		c.Title = "the proxy " + stack.StoppedProxy + " is stopped"
-	case c.Reason == plan.ReasonPinned && c.Severity == api.SeverityInfo:
+	case c.Reason == catalog.StackPinned && c.Severity == api.SeverityInfo:
 		return withWaitingCommit(s.view, c)
 	}
 	return c

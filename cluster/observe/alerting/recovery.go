@@ -8,7 +8,6 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
-	"github.com/gitopsd/gitopsd/reconcile/discovery"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -81,7 +80,7 @@ func (s *Assessment) endingInCluster(o Origin) Ending {
 	source, isOfSource := strings.CutPrefix(o.Subject, "source ")
 	isOwn := func(n api.NodeInfo) bool { return "node "+n.Name == o.Subject }
 	isAway := func(n api.NodeInfo) bool {
-		isNeeded := isOwn(n) || o.Reason == status.ReasonOverlayUnreachable
+		isNeeded := isOwn(n) || o.Reason == catalog.OverlayUnreachable
 		return isNeeded && (n.Gone != nil || n.Presence() == api.NodeSilent)
 	}
 	switch {
@@ -117,12 +116,12 @@ func isOfSite(o Origin) bool { return catalog.Lookup(o.Reason).Is(catalog.ClassS
 // returns 0. `status` keeps such a concern for some minutes. Kills for memory are not past, because the limit stays.
 func (s *Assessment) pastCrashes(c api.Concern) (crashes int) {
 	svc := s.service(c.Subject)
-	if !c.IsCrash() || c.Severity == api.SeverityCritical || svc.Ready < svc.Desired || c.Reason == converge.ReasonOOM {
+	if !c.IsCrash() || c.Severity == api.SeverityCritical || svc.Ready < svc.Desired || c.Reason == catalog.TaskOOM {
 		return 0
 	}
 	for i := range svc.Tasks {
 		r := &svc.Tasks[i].Report
-		if r.Reason.ID != converge.ReasonCrashLoop {
+		if r.Reason.ID != catalog.TaskCrashLoop {
 			continue
 		}
 		uptime := s.now.Wall.Sub(startOf(&svc.Tasks[i]))
@@ -183,7 +182,7 @@ func (s *stackState) hasLostSite() bool {
 	}
 	leavesNoSite := func(p manifest.Problem) bool {
 		isProxied := func(site state.Site) bool { return site.Service == p.Service && site.Proxy != "" }
-		return p.Rule == discovery.ReasonInvalidRule && !slices.ContainsFunc(s.Sites, isProxied)
+		return p.Rule == catalog.SiteInvalidRule && !slices.ContainsFunc(s.Sites, isProxied)
 	}
 	return slices.ContainsFunc(s.Sites, isDoubted) || slices.ContainsFunc(s.Problems, leavesNoSite)
 }

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/status/verdict"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 )
 
@@ -81,5 +80,5 @@ func isNote(c *api.Concern) bool {
 
 // mayBeDefaultCertificate reports whether a certificate has only just ceased to match, as while its proxy starts.
 func mayBeDefaultCertificate(c *api.Concern) bool {
-	return c.Reason == verdict.ReasonSiteCertificate && c.Severity == api.SeverityWarning && !c.Since.IsZero()
+	return c.Reason == catalog.SiteCertificate && c.Severity == api.SeverityWarning && !c.Since.IsZero()
 }

@@ -9,11 +9,9 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
-
-// ReasonUndelivered is the reason ID of the notice about a failing receiver.
-const ReasonUndelivered = "logs.undelivered"
 
 const (
 	noticeAfter   = 30 * time.Second
@@ -85,7 +83,7 @@ func notices(v *state.View) (out []api.Notice) {
 			}
 			stack, name, _ := strings.Cut(service, "/")
 			message := fmt.Sprintf("the logs of %s on %s are not delivered: %.300s", service, node.Value.Name, stored.Value[service])
-			out = append(out, api.Notice{Stack: stack, Service: name, Reason: state.Reason{ID: ReasonUndelivered, Message: message}})
+			out = append(out, api.Notice{Stack: stack, Service: name, Reason: state.Reason{ID: catalog.LogsUndelivered, Message: message}})
 		}
 	}
 	return out

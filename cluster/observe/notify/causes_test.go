@@ -13,7 +13,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/fixtures/sim"
-	"github.com/gitopsd/gitopsd/reconcile/rollout"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
 )
@@ -198,7 +198,7 @@ func TestBlockByPolicyNamesItsCommit(t *testing.T) {
 		if err = errors.Join(err, stackErr); err != nil {
 			t.Fatal(err)
 		}
-		st := status.StackStatus{Name: "shop", Sync: status.Blocked, Reasons: []state.Reason{{ID: rollout.ReasonPolicy}}}
+		st := status.StackStatus{Name: "shop", Sync: status.Blocked, Reasons: []state.Reason{{ID: catalog.PolicyDenied}}}
 		r := receiver{to: atOnce}
 		got := r.step(s.View(), api.Evidence{Now: now, Stacks: []status.StackStatus{st}})
 		got = append(got, r.receive(s.View(), api.Evidence{Now: now.Add(time.Minute), Stacks: []status.StackStatus{{Name: "shop"}}})...)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -260,7 +261,7 @@ func TestDriftBlocksAndBackups(t *testing.T) {
 
 func TestBlockedDeploymentIsWithdrawn(t *testing.T) {
 	withCluster(t, api.NotifySettings{Severity: api.NotifySeverityWarning}, func(c *testCluster) {
-		broken := state.Wanted{Decision: state.DecisionFailed, Reasons: []state.Reason{{ID: plan.ReasonRender}}}
+		broken := state.Wanted{Decision: state.DecisionFailed, Reasons: []state.Reason{{ID: catalog.RenderFailed}}}
 		for range 2 {
 			c.apply(state.Set("shop", state.Stack{Name: "shop", Applied: &state.Applied{}, Wanted: broken}))
 			c.apply(finished("shop", state.Deployed))

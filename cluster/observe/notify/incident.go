@@ -9,8 +9,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/api/report"
 	"github.com/gitopsd/gitopsd/cluster/observe/alerting"
-	"github.com/gitopsd/gitopsd/reconcile/converge"
-	"github.com/gitopsd/gitopsd/reconcile/rollout"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -79,7 +78,7 @@ func (p *pass) advancePresent(in incident, a *alert) incident {
 	}
 	if in.is(firing) && !in.isChangedBy(a) {
 		// The moments of restarts after kills for memory do not add up to an outage.
-		if now.Sub(in.Pending) > p.to.delay()+alerting.MaxGap || a.Reason == converge.ReasonOOM {
+		if now.Sub(in.Pending) > p.to.delay()+alerting.MaxGap || a.Reason == catalog.TaskOOM {
 			in.Pending = time.Time{}
 		}
 		return in
@@ -239,7 +238,7 @@ func (p *pass) sendRecovery(subject string, in *incident) {
 	n.Kind = kindRecovered
 	n.Severity = api.NotifySeverityInfo
 	n.IsDown = false
-	if n.Reason == rollout.ReasonPolicy { // another commit has ended it
+	if n.Reason == catalog.PolicyDenied { // another commit has ended it
 		n.Commit = ""
 	}
 	n.Message = ""

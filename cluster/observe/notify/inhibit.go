@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/observe/alerting"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 )
 
 // This file keeps an effect from being sent to a destination that gets its cause.
@@ -64,7 +65,7 @@ func (p *pass) causesOf(in *incident, a *alert) (causes []*alert) {
 		if a.Site != "" && slices.Contains(other.Suspects, a.Subject) && p.incident(other.key).is(announced) {
 			related = append(related, other)
 		}
-		isMissing := other.CausedBy == a.Subject && other.Reason == "backup.snapshot-missing"
+		isMissing := other.CausedBy == a.Subject && other.Reason == catalog.BackupSnapshotMissing
 		if isMissing && p.incident(other.key).is(announced) { // as by an earlier release
 			causes = append(causes, other)
 		}

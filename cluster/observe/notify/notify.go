@@ -21,12 +21,10 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api/cmdline"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
-
-// ReasonFailed is the status notice of a destination whose last delivery failed.
-const ReasonFailed = "notify.failed"
 
 const (
 	destinations state.Records[destination] = "notify"
@@ -250,7 +248,7 @@ func failureNotices(v *state.View) map[string]api.Notice {
 		if e.Value.Error != "" {
 			text := fmt.Sprintf("notifications to %s are failing: %s", name, e.Value.Error)
 			notices[name] = api.Notice{
-				Reason: state.Reason{ID: ReasonFailed, Message: text}, Action: "run `gitopsctl notify test " + name + "`",
+				Reason: state.Reason{ID: catalog.NotifyFailed, Message: text}, Action: "run `gitopsctl notify test " + name + "`",
 			}
 		}
 	}

@@ -13,9 +13,9 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/status/verdict"
 	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/reconcile/builds"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
-	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -150,7 +150,7 @@ func outcomes(v *state.View, s state.Stack, result api.Verdict) (list []occurren
 }
 
 func isPinnedByUser(s *state.Stack) bool {
-	return s.IsRollback() && s.Pinned.ID == plan.ReasonPinned
+	return s.IsRollback() && s.Pinned.ID == catalog.StackPinned
 }
 
 func describeOutcome(o api.Deployment, isPinned bool) string {
@@ -161,7 +161,7 @@ func describeOutcome(o api.Deployment, isPinned bool) string {
 		return "rolled back to " + change + " as requested"
 	case p.End == api.EndDeployed:
 		return "deployed " + change
-	case o.Reason.ID == rollout.ReasonAborted:
+	case o.Reason.ID == catalog.RolloutAborted:
 		return "aborted " + change + " as requested"
 	}
 	return strings.ToLower(cmp.Or(p.Label, "rolled back")) + " " + change
@@ -249,7 +249,7 @@ func (o *observation) addEvents(v *state.View) {
 }
 
 func isStackRemoval(e state.Event) bool {
-	return e.Kind == string(plan.ActRemove) && e.Reason.ID == plan.ReasonPruned && e.Service == ""
+	return e.Kind == string(plan.ActRemove) && e.Reason.ID == catalog.ReasonPrune && e.Service == ""
 }
 
 func titleOf(subject string, why state.Reason) string {

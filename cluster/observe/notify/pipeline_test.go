@@ -9,7 +9,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/fixtures/sim"
-	"github.com/gitopsd/gitopsd/reconcile/plan"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
 )
@@ -178,7 +178,7 @@ func TestRequestedRollbacksDoNotRing(t *testing.T) {
 	ended := time.Unix(1e9, 0)
 	for kind, s := range map[string]state.Stack{
 		kindRolledBack: {Outcome: state.Outcome{Kind: state.RolledBack, Ended: ended, Reason: state.Reason{ID: "rollout.aborted"}}},
-		kindDeployed:   {Outcome: state.Outcome{Kind: state.Deployed, Ended: ended}, Pinned: &state.Reason{ID: plan.ReasonPinned}},
+		kindDeployed:   {Outcome: state.Outcome{Kind: state.Deployed, Ended: ended}, Pinned: &state.Reason{ID: catalog.StackPinned}},
 	} {
 		s.Applied = &state.Applied{}
 		n := outcomes(state.New().View(), s, api.Verdict{})[0].notification

@@ -9,7 +9,6 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api/report"
 	"github.com/gitopsd/gitopsd/cluster/observe/alerting"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
-	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -114,7 +113,7 @@ func problemOf(v *state.View, c api.Concern) (subject string, p problem) {
 		subject, p.Kind = blockedPrefix+c.Stack, kindBlocked
 		p.Commit, p.Fingerprint = cmp.Or(c.Commit, lastCommitOf(v, &stack.Value)), c.Reason+stack.Value.Wanted.Release
 		p.Recovery = c.Stack + " is no longer blocked"
-		if c.Reason != plan.ReasonRender && !isStalled(stack.Value) {
+		if c.Reason != catalog.RenderFailed && !isStalled(stack.Value) {
 			p.Severity = api.NotifySeverityWarning // it is held on purpose
 		}
 	case c.Kind == api.ConcernSource:

@@ -14,7 +14,6 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/observe/alerting"
 	"github.com/gitopsd/gitopsd/cluster/status/journal"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
-	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
 )
@@ -145,7 +144,7 @@ func (r *recording) addAlert(a *alert, isCrash bool) {
 	if at := slices.IndexFunc(r.entries, isSame); at >= 0 {
 		e = &r.entries[at]
 	}
-	isServing := a.Reason == converge.ReasonOOM && a.Severity != api.SeverityCritical // the concern outlasts the kill
+	isServing := a.Reason == catalog.TaskOOM && a.Severity != api.SeverityCritical // the concern outlasts the kill
 	isOver := isCrash || isServing
 	next.CausedBy = r.causeOf(a)
 	began, isCovered := r.startOf(a, e, next.CausedBy)
@@ -244,7 +243,7 @@ func (r *recording) continues(e, next *journal.Entry, began time.Time) bool {
 // hasSameCause reports whether a fault that returns continues an entry. The first sign of a crash may be a restart.
 func hasSameCause(e, next *journal.Entry) bool {
 	isCrash := func(reason string) bool {
-		return reason != converge.ReasonOOM && catalog.Lookup(reason).Is(catalog.ClassCrash)
+		return reason != catalog.TaskOOM && catalog.Lookup(reason).Is(catalog.ClassCrash)
 	}
 	isRestart := catalog.Lookup(e.Reason).Is(catalog.ClassCrash) && catalog.Lookup(next.Reason).Is(catalog.ClassWaiting)
 	isRepeated := (e.Reason == next.Reason || isRestart) && next.CausedBy != bootCause // each boot is its own cause

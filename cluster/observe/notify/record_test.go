@@ -15,6 +15,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/cluster/observe/alerting"
 	"github.com/gitopsd/gitopsd/cluster/status/journal"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -300,10 +301,10 @@ func newRecording(now time.Time) *recording {
 func TestLaterEvidenceWidensTheMarginOfAnIncident(t *testing.T) {
 	now := time.Unix(1e9, 0).UTC()
 	r := newRecording(now)
-	recordAlert(r, now, api.Concern{Severity: api.SeverityCritical, Reason: plan.ReasonRouteErrors, Since: now})
+	recordAlert(r, now, api.Concern{Severity: api.SeverityCritical, Reason: catalog.RouteErrors, Since: now})
 	now = now.Add(30 * time.Second)
 	recordAlert(r, now, api.Concern{
-		Severity: api.SeverityCritical, Reason: plan.ReasonRouteErrors, Since: now, Margin: manifest.Duration(time.Minute),
+		Severity: api.SeverityCritical, Reason: catalog.RouteErrors, Since: now, Margin: manifest.Duration(time.Minute),
 	})
 	if len(r.entries) != 1 || r.entries[0].MarginSeconds != 30 {
 		t.Errorf("recorded %+v", r.entries)

@@ -8,8 +8,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/observe/alerting"
-	"github.com/gitopsd/gitopsd/reconcile/discovery"
-	"github.com/gitopsd/gitopsd/reconcile/plan"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -47,7 +46,7 @@ func shopWith(conditions string, now time.Time) api.Evidence {
 	s.Outcome = state.Outcome{Kind: state.Deployed, Started: now.Add(-time.Hour), Ended: now.Add(-time.Hour)}
 	site := state.Site{URL: "shop.test", Service: "web", Proxy: "edge/proxy", Answer: "200", Grade: state.SiteWorking}
 	edge := status.StackStatus{Name: "edge"}
-	failure := state.Reason{ID: plan.ReasonRouteErrors, Message: "fails", Cause: state.Cause{Service: "web", Site: site.URL}}
+	failure := state.Reason{ID: catalog.RouteErrors, Message: "fails", Cause: state.Cause{Service: "web", Site: site.URL}}
 	for condition := range strings.SplitSeq(conditions, "+") {
 		down := status.ServiceStatus{Name: condition, Health: status.Degraded, Desired: 1}
 		switch condition {
@@ -68,7 +67,7 @@ func shopWith(conditions string, now time.Time) api.Evidence {
 			s.Services = append(s.Services, updating)
 		case "lost":
 			down.Name = "web"
-			down.Reason.ID = plan.ReasonNodeGone
+			down.Reason.ID = catalog.TaskNodeGone
 			s.Services = append(s.Services, down)
 			e.Nodes = []api.NodeInfo{{ID: "n2", Node: state.Node{Name: "n2", Gone: &state.Gone{Since: now}}}}
 		case "stopped":
@@ -86,7 +85,7 @@ func shopWith(conditions string, now time.Time) api.Evidence {
 		case "dataless":
 			e.Notices = []api.Notice{{Stack: "shop", Service: "web", Reason: state.Reason{ID: "volume.data-missing"}}}
 		case "overlay":
-			e.Conditions = []state.Reason{{ID: status.ReasonOverlayUnreachable}}
+			e.Conditions = []state.Reason{{ID: catalog.OverlayUnreachable}}
 		case "silent":
 			e.Nodes = []api.NodeInfo{{ID: "n1", Node: state.Node{Name: "n1"}, Silent: true}}
 		case "removed":
@@ -130,7 +129,7 @@ func shopWith(conditions string, now time.Time) api.Evidence {
 			s.StoppedProxy = site.Proxy
 		case "typo":
 			site.Proxy = ""
-			s.Problems = []manifest.Problem{{Severity: manifest.Warn, Rule: discovery.ReasonInvalidRule, Service: "web"}}
+			s.Problems = []manifest.Problem{{Severity: manifest.Warn, Rule: catalog.SiteInvalidRule, Service: "web"}}
 		case "unknown":
 			site.Answer = state.AnswerUnknown
 			site.Grade = ""
@@ -230,7 +229,7 @@ func TestCommitThatWaitsForUnpinIsSent(t *testing.T) {
 			Applied: &state.Applied{Release: "good"},
 			Outcome: state.Outcome{Kind: state.Deployed, Release: "good"},
 			History: []state.Outcome{{Kind: state.Deployed, Release: "bad"}},
-			Pinned:  &state.Reason{ID: plan.ReasonPinned, Message: "rolled back"},
+			Pinned:  &state.Reason{ID: catalog.StackPinned, Message: "rolled back"},
 		}
 		c.apply(state.Set("shop", stack))
 		c.expect(time.Hour)

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
-	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -65,7 +65,7 @@ type notification struct {
 
 // isRequested reports whether a notification only confirms that a user has aborted a rollout.
 func (n notification) isRequested() bool {
-	return n.Kind == kindRolledBack && n.Reason == rollout.ReasonAborted
+	return n.Kind == kindRolledBack && n.Reason == catalog.RolloutAborted
 }
 
 func (n notification) sanitized() notification {

@@ -6,7 +6,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/transport/trust"
-	"github.com/gitopsd/gitopsd/reconcile/nodes"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -20,7 +20,7 @@ func expiredWorkers(v *state.View, now time.Time) (notices []api.Notice) {
 		message := fmt.Sprintf("the certificate of node %s expired on %s, too long ago to renew itself",
 			node.Name, cert.Ends.Format(time.DateOnly))
 		notices = append(notices, api.Notice{
-			Reason: state.Reason{ID: nodes.ReasonUnreached, Message: message},
+			Reason: state.Reason{ID: catalog.NodeUnreached, Message: message},
 			Node:   node.Name, Severity: api.SeverityWarning, Since: cert.Ends.Add(trust.RenewGrace),
 			Action: "join it again with `gitopsctl token create --role worker --install`; it keeps its volumes",
 		})

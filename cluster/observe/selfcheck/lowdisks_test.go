@@ -6,6 +6,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -14,7 +15,7 @@ func TestEachLowDiskHasItsOwnNotice(t *testing.T) {
 	if _, err := log.Propose(t.Context(), state.Command{Items: []state.Item{{state.Set("n1", state.Node{Name: "alpha"})}}}); err != nil {
 		t.Fatal(err)
 	}
-	checks := []check{{reason: ReasonDiskLow, isCertain: true, run: func(context.Context) error { return errors.New("system") }}}
+	checks := []check{{reason: catalog.NodeDiskLow, isCertain: true, run: func(context.Context) error { return errors.New("system") }}}
 	low := map[string]error{"/mnt/a": errors.New("a"), "/mnt/b:c": errors.New("b")}
 	self := &checker{State: log, node: "n1", checks: checks, lowDisks: func() map[string]error { return low }}
 	peer := &checker{State: log, node: "n2", checks: checks}

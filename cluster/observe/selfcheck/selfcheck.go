@@ -20,17 +20,9 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/cluster/disk/volumedirs"
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
-)
-
-// Reasons of failed checks, in addition to those that packages reconcile and api need to know.
-const (
-	ReasonDNS      = "node.dns"
-	ReasonPort     = "node.port"
-	ReasonDiskLow  = "node.disk-low"
-	ReasonHostDisk = "node.host-disk"
-	ReasonListener = "node.listener"
 )
 
 const (
@@ -94,18 +86,18 @@ func New(host feature.Host, cfg Config) feature.Feature {
 	}
 	shared := &hostDisks{view: host.View, node: host.ID, own: watched}
 	c := &checker{State: host.State, node: host.ID, lowDisks: shared.findLow, checks: []check{
-		{nodes.ReasonRuntime, api.SeverityCritical, "cannot observe or restart its tasks",
+		{catalog.NodeRuntime, api.SeverityCritical, "cannot observe or restart its tasks",
 			"restart containerd there", w.CheckRuntime, true},
 		{api.ReasonDiskFull, api.SeverityCritical, "cannot write to its disk", "free space there", checkFull, true},
 		{api.ReasonNodeStuck, api.SeverityCritical, "is stuck", "", logFault, false},
-		{ReasonDNS, api.SeverityCritical, "does not answer the DNS queries of its tasks",
+		{catalog.NodeDNS, api.SeverityCritical, "does not answer the DNS queries of its tasks",
 			"free port 7453 there, and run `gitopsd check`", w.CheckDNS, false},
-		{nodes.ReasonFirewall, api.SeverityCritical, "cannot install its firewall rules", "", w.CheckFirewall, false},
-		{ReasonPort, api.SeverityWarning, "cannot publish a port", "", w.CheckPorts, false},
-		{ReasonListener, api.SeverityWarning, "cannot open a listener",
+		{catalog.NodeFirewall, api.SeverityCritical, "cannot install its firewall rules", "", w.CheckFirewall, false},
+		{catalog.NodePort, api.SeverityWarning, "cannot publish a port", "", w.CheckPorts, false},
+		{catalog.NodeListener, api.SeverityWarning, "cannot open a listener",
 			"free the port or restore the address there, or change the flag with `gitopsd install`", checkListeners, false},
-		{ReasonDiskLow, api.SeverityWarning, "is low on disk space", "free space there", checkLow, true},
-		{ReasonHostDisk, api.SeverityWarning, "cannot write to the disk of a host path",
+		{catalog.NodeDiskLow, api.SeverityWarning, "is low on disk space", "free space there", checkLow, true},
+		{catalog.NodeHostDisk, api.SeverityWarning, "cannot write to the disk of a host path",
 			"free space on that disk; if it is read-only, see `dmesg` there", shared.check, false},
 	}}
 	return feature.Feature{
@@ -155,7 +147,7 @@ func (c *checker) runChecks(ctx context.Context) map[string]state.Entry[state.Re
 		if err != nil {
 			add(k.reason, k, err)
 		}
-		if k.reason == ReasonDiskLow && c.lowDisks != nil {
+		if k.reason == catalog.NodeDiskLow && c.lowDisks != nil {
 			for dir, err := range c.lowDisks() {
 				add(k.reason+":"+url.PathEscape(dir), k, err)
 			}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -50,7 +51,7 @@ func TestFailuresAreReportedWhileTheyLast(t *testing.T) {
 			t.Fatal(err)
 		}
 		var isBroken atomic.Bool
-		checks := []check{{reason: ReasonDNS, severity: api.SeverityCritical, problem: "fails", run: func(context.Context) error {
+		checks := []check{{reason: catalog.NodeDNS, severity: api.SeverityCritical, problem: "fails", run: func(context.Context) error {
 			if isBroken.Load() {
 				return errors.New("refused\nmore")
 			}

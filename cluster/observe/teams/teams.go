@@ -11,18 +11,11 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/cluster/control/vault"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/team"
 	"github.com/gitopsd/gitopsd/sync/manifest"
-)
-
-// The reason IDs of the notices.
-const (
-	ReasonShared    = "team.shared"
-	ReasonOverQuota = "team.over-quota"
-	ReasonMisplaced = "team.misplaced"
-	ReasonNoSource  = "team.no-source"
 )
 
 // VolumeSizes measures the volumes that a caller sees.
@@ -90,7 +83,7 @@ func sharedCredentials(v *state.View) (out []api.Notice) {
 			slices.Sort(sources)
 			out = append(out, api.Notice{
 				Reason: state.Reason{
-					ID: ReasonShared, Message: credential + " is used by the sources " + state.ListSome(sources),
+					ID: catalog.TeamShared, Message: credential + " is used by the sources " + state.ListSome(sources),
 				},
 				Severity: api.SeverityInfo, Action: "give each source its own with --source",
 			})
@@ -125,7 +118,7 @@ func unusedEntries(v *state.View) (out []api.Notice) {
 	for _, name := range state.Keys(teams.Value.Sources) {
 		if len(unlisted) > 0 && name != team.Others && v.Sources.Ref(name) == nil {
 			out = append(out, api.Notice{
-				Reason: state.Reason{ID: ReasonNoSource, Message: fmt.Sprintf(
+				Reason: state.Reason{ID: catalog.TeamNoSource, Message: fmt.Sprintf(
 					"policy.yaml has limits for source %s, which does not exist, and no entry for %s",
 					name, state.ListSome(unlisted))},
 				Action: "correct the name, or add the source",
@@ -149,7 +142,7 @@ func exceededLimits(v *state.View) (out []api.Notice) {
 		}
 		if taken := team.Total(limits.Holdings(v, source, nodes), ""); taken.Exceeds(limits.Quota) {
 			out = append(out, api.Notice{
-				Reason: state.Reason{ID: ReasonOverQuota, Message: "source " + source + " is over its quota and cannot grow"},
+				Reason: state.Reason{ID: catalog.TeamOverQuota, Message: "source " + source + " is over its quota and cannot grow"},
 				Action: "run `gitopsctl usage`",
 			})
 		}
@@ -169,7 +162,7 @@ func exceededLimits(v *state.View) (out []api.Notice) {
 		if !teams.Value.Of(source).AllowsNode(n.Name, n.Facts) {
 			out = append(out, api.Notice{
 				Stack: t.Stack, Service: t.Service,
-				Reason: state.Reason{ID: ReasonMisplaced, Message: fmt.Sprintf(
+				Reason: state.Reason{ID: catalog.TeamMisplaced, Message: fmt.Sprintf(
 					"%s runs on node %s, which source %s may not use", t.Key(), n.Name, source)},
 				Action: "run `gitopsctl restart " + t.Key() + "`, or `gitopsctl volume move` if it has local data",
 			})

@@ -20,12 +20,10 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/cluster/internal/clip"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
-
-// ReasonFailed is the reason ID of a node that cannot renew tokens or serve discovery.
-const ReasonFailed = "identity.failed"
 
 const (
 	issuers  state.Records[api.IdentityInfo] = "identity"
@@ -207,7 +205,7 @@ func notices(v *state.View) (all []api.Notice) {
 		if e, ok := failures.OnNode(id).Get(v, singleton); ok {
 			all = append(all, api.Notice{
 				Node: node.Value.Name, Severity: api.SeverityError,
-				Reason: state.Reason{ID: ReasonFailed, Message: "node " + node.Value.Name + " " + firstLine(e.Value)},
+				Reason: state.Reason{ID: catalog.IdentityFailed, Message: "node " + node.Value.Name + " " + firstLine(e.Value)},
 			})
 		}
 	}

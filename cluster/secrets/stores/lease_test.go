@@ -22,6 +22,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/store/seal"
 	"github.com/gitopsd/gitopsd/fixtures/conform/reader"
 	"github.com/gitopsd/gitopsd/reconcile/accept"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/operate"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -349,7 +350,7 @@ func TestFailingStoreIsRetriedWithBackoff(t *testing.T) {
 		t.Errorf("delays: %s", got)
 	}
 	for _, n := range w.service.notices(w.View(), time.Now()) {
-		if n.Reason.ID == ReasonRead && !strings.HasPrefix(n.Reason.Message, "stack "+n.Stack+": ") {
+		if n.Reason.ID == catalog.SecretStoreRead && !strings.HasPrefix(n.Reason.Message, "stack "+n.Stack+": ") {
 			t.Errorf("the notice does not name its stack: %s", n.Reason.Message)
 		}
 	}

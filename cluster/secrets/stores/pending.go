@@ -7,6 +7,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/reconcile/builds"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
 )
@@ -31,7 +32,7 @@ func pendingNotice(v *state.View, key string, r reference) (api.Notice, bool) {
 			"`gitopsctl unpin " + r.Stack + "`"
 	}
 	return api.Notice{
-		Stack: r.Stack, Severity: api.SeverityWarning, Reason: state.Reason{ID: ReasonPending, Message: message},
+		Stack: r.Stack, Severity: api.SeverityWarning, Reason: state.Reason{ID: catalog.SecretStorePending, Message: message},
 		Action: action,
 	}, why != ""
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/cluster/control/vault"
 	"github.com/gitopsd/gitopsd/cluster/store/seal"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -120,11 +121,11 @@ func TestMissingKeyKeepsTheLastValues(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	err := w.refresh(`{"PASWORD": "second"}`, "PASSWORD=first", "OTHER")
-	if err == nil || !strings.Contains(err.Error(), `"PASSWORD"`) || !w.hasNotice(ReasonRead) {
+	if err == nil || !strings.Contains(err.Error(), `"PASSWORD"`) || !w.hasNotice(catalog.SecretStoreRead) {
 		t.Errorf("the missing key is not reported: %v", err)
 	}
 	w.must(w.refresh(`{"PASWORD": "second"}`, "PASWORD=second", "PASSWORD"))
-	if w.hasNotice(ReasonRead) {
+	if w.hasNotice(catalog.SecretStoreRead) {
 		t.Error("a dropped key is still reported")
 	}
 }
@@ -141,7 +142,7 @@ func TestPendingRotationIsReported(t *testing.T) {
 		}
 		change(&st)
 		w.must(commit(t.Context(), w, state.Set("shop", st)))
-		if w.hasNotice(ReasonPending) != want {
+		if w.hasNotice(catalog.SecretStorePending) != want {
 			t.Errorf("%s: want %t", name, want)
 		}
 	}

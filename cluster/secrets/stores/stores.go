@@ -22,16 +22,9 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api/cmdline"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
-)
-
-// The reason IDs of this feature.
-const (
-	ReasonRead    = "secret-store.read"
-	ReasonLease   = "secret-store.lease"
-	ReasonToken   = "secret-store.token"
-	ReasonPending = "secret-store.pending"
 )
 
 const (
@@ -249,7 +242,7 @@ func (s *service) notices(v *state.View, now time.Time) (all []api.Notice) {
 		})
 	}
 	for name, e := range tokenErrors.All(v) {
-		add(ReasonToken, "", api.SeverityWarning, "store %s: %s", name, e.Value)
+		add(catalog.SecretStoreToken, "", api.SeverityWarning, "store %s: %s", name, e.Value)
 		all[len(all)-1].AdminAction = s.adviseRenewal(v, name)
 	}
 	for key, e := range references.All(v) {
@@ -257,7 +250,7 @@ func (s *service) notices(v *state.View, now time.Time) (all []api.Notice) {
 			all = append(all, n)
 		}
 		if r := e.Value; r.Error != "" && !r.Changed.IsZero() { // without values, the stack itself has the error
-			add(ReasonRead, r.Stack, api.SeverityWarning, "cannot read %s, so tasks keep the last values: %s",
+			add(catalog.SecretStoreRead, r.Stack, api.SeverityWarning, "cannot read %s, so tasks keep the last values: %s",
 				r.Origin(), r.Error)
 			if d, _ := definitions.Get(v, r.Store); d.Value.Kind == api.StoreHTTP { // Vault's token has its own notice
 				all[len(all)-1].AdminAction = s.adviseRenewal(v, r.Store)
@@ -270,17 +263,17 @@ func (s *service) notices(v *state.View, now time.Time) (all []api.Notice) {
 		switch {
 		case l.Lapsing:
 		case l.Unused:
-			add(ReasonLease, l.Stack, api.SeverityWarning, "cannot revoke an unused lease of %s, which expires at %s: %s",
+			add(catalog.SecretStoreLease, l.Stack, api.SeverityWarning, "cannot revoke an unused lease of %s, which expires at %s: %s",
 				l.Origin(), at, l.Error)
 		case now.After(l.Expires):
-			add(state.ReasonExpired, l.Stack, api.SeverityError, "the credentials from %s expired at %s%s",
+			add(catalog.SecretStoreExpired, l.Stack, api.SeverityError, "the credentials from %s expired at %s%s",
 				l.Origin(), at, strings.TrimSuffix(": "+l.Error, ": "))
 			all[len(all)-1].Users = strings.Join(servicesUsing(v, l), " ")
 		case l.Error != "":
-			add(ReasonLease, l.Stack, api.SeverityWarning, "cannot renew the credentials from %s, which expire at %s: %s",
+			add(catalog.SecretStoreLease, l.Stack, api.SeverityWarning, "cannot renew the credentials from %s, which expire at %s: %s",
 				l.Origin(), at, l.Error)
 		case l.Final && isRetired(v, key, l) && l.Expires.Sub(now) < l.TTL.Std()/4:
-			add(ReasonLease, l.Stack, api.SeverityError,
+			add(catalog.SecretStoreLease, l.Stack, api.SeverityError,
 				"tasks still use earlier credentials from %s, which expire at %s", l.Origin(), at)
 			added := &all[len(all)-1]
 			added.Reason = added.Advise("see `gitopsctl status %s`", l.Stack)

@@ -161,6 +161,9 @@ func idsIn(files []*ast.File, report func(string, token.Pos)) {
 		ast.Inspect(f, func(n ast.Node) bool {
 			switch n := n.(type) {
 			case *ast.ValueSpec:
+				if f.Name.Name == "catalog" && n.Type == nil && len(n.Values) == 1 {
+					give(n.Values[0])
+				}
 				if typeName(n.Type) == "ProblemKind" { // of an entry of a commit: manifest.RuleTree stands before it
 					for _, v := range n.Values {
 						if lit, ok := v.(*ast.BasicLit); ok {

@@ -3,6 +3,7 @@ package verdict
 import (
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
 )
@@ -82,7 +83,7 @@ func hideOutage(c *Concern, admitted []Concern) bool {
 	if c.Kind == ConcernFeature || !isError(*c) {
 		return false
 	}
-	if c.Reason == ReasonNoLeader {
+	if c.Reason == catalog.ClusterNoLeader {
 		return true
 	}
 	*c = newConcern(ConcernCluster, "cluster", c.Severity, HiddenProblem(c.Reason)).Described()

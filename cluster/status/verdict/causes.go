@@ -6,9 +6,6 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
-	"github.com/gitopsd/gitopsd/reconcile/nodes"
-	"github.com/gitopsd/gitopsd/reconcile/plan"
-	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
 )
@@ -41,7 +38,7 @@ func (c Concern) takesTasksDown() bool { return c.Kind == ConcernNode && c.is(ca
 
 // isUnreachableNode reports whether a concern is about a node that is either off or cut off.
 func (c Concern) isUnreachableNode() bool {
-	return c.Kind == ConcernNode && (c.Reason == nodes.ReasonGone || c.Reason == nodes.ReasonHeld)
+	return c.Kind == ConcernNode && (c.Reason == catalog.NodeGone || c.Reason == catalog.NodeHeld)
 }
 
 func (c Concern) isRepository() bool { return c.Repository != "" && c.Stack == "" }
@@ -89,7 +86,7 @@ func lostNodeOf(c *Concern, s *status.StackStatus, lost []string) string {
 	if len(lost) == 0 || !c.IsWaiting() {
 		return ""
 	}
-	awaitsOwnNode := c.Reason == state.ReasonNodeAbsent || s.AbsentNode == s.Node
+	awaitsOwnNode := c.Reason == catalog.StackNodeAbsent || s.AbsentNode == s.Node
 	if awaitsOwnNode && slices.Contains(lost, s.AbsentNode) {
 		return s.AbsentNode
 	}
@@ -101,7 +98,7 @@ func lostNodeOf(c *Concern, s *status.StackStatus, lost []string) string {
 			}
 		}
 	}
-	if len(lost) == 1 && (c.Reason == rollout.ReasonAway || c.Reason == plan.ReasonNodeGone) { // no task is left
+	if len(lost) == 1 && (c.Reason == catalog.TaskNodeAwaited || c.Reason == catalog.TaskNodeGone) { // no task is left
 		return lost[0]
 	}
 	return ""
@@ -156,10 +153,10 @@ func dependencyOf(c *Concern, s *status.StackStatus, ofStack map[string][]*Conce
 	}
 	if c.Kind == ConcernFeature {
 		return find(s.Name, func(o *Concern) bool {
-			return c.Reason == reasonNoTasks && o.Kind == ConcernService && (o.Subject == c.Subject || c.Subject == s.Name)
+			return c.Reason == catalog.RouteNoTasks && o.Kind == ConcernService && (o.Subject == c.Subject || c.Subject == s.Name)
 		})
 	}
-	if c.Reason == plan.ReasonRouteErrors && !c.isOwnStall(s) {
+	if c.Reason == catalog.RouteErrors && !c.isOwnStall(s) {
 		needed := neededBySites(s, c.service())
 		return find(s.Name, func(o *Concern) bool {
 			return o.Kind == ConcernService && o.Severity == SeverityCritical && slices.Contains(needed, o.service())
@@ -218,8 +215,8 @@ func attributeCauses(all []Concern) {
 // services say more: where their data is, and how to go on without the node.
 func WithoutAwaitedNodes(all []Concern) []Concern {
 	return slices.DeleteFunc(slices.Clone(all), func(node Concern) bool {
-		return node.Reason == nodes.ReasonGone && slices.ContainsFunc(all, func(c Concern) bool {
-			return c.CausedBy == node.Subject && c.Reason == rollout.ReasonAway
+		return node.Reason == catalog.NodeGone && slices.ContainsFunc(all, func(c Concern) bool {
+			return c.CausedBy == node.Subject && c.Reason == catalog.TaskNodeAwaited
 		})
 	})
 }
@@ -229,7 +226,7 @@ func WithoutAwaitedNodes(all []Concern) []Concern {
 func Causes(all []Concern) []Concern {
 	var out, effects []Concern
 	for _, c := range all {
-		if c.Reason == reasonDataMissing && slices.ContainsFunc(all, c.isRestatedBy) {
+		if c.Reason == catalog.VolumeDataMissing && slices.ContainsFunc(all, c.isRestatedBy) {
 			continue
 		}
 		if c.CausedBy == "" {
@@ -240,7 +237,7 @@ func Causes(all []Concern) []Concern {
 	}
 	for _, effect := range effects {
 		i := slices.IndexFunc(out, func(c Concern) bool {
-			return c.Subject == effect.CausedBy && (c.canCause() || c.Reason == reasonDataMissing)
+			return c.Subject == effect.CausedBy && (c.canCause() || c.Reason == catalog.VolumeDataMissing)
 		})
 		if i < 0 {
 			out = append(out, effect.Described())
@@ -272,7 +269,7 @@ func addRepositoryCauses(all []Concern) []Concern {
 	for i := range all {
 		if c := &all[i]; c.Repository != "" {
 			c.follows = "repository " + c.Repository
-			if quoted[c.follows].Reason != state.ReasonBackupFailed {
+			if quoted[c.follows].Reason != catalog.BackupFailed {
 				quoted[c.follows] = *c
 			}
 		}

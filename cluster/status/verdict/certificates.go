@@ -6,12 +6,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
 )
-
-// ReasonSiteCertificate is given for a certificate that no longer matches its site, has expired, or is about to.
-const ReasonSiteCertificate = "site.certificate"
 
 // certificateHeadlines continue "the certificate of HOST".
 var certificateHeadlines = map[state.CertificateStatus]string{
@@ -51,7 +49,7 @@ func certificateConcern(subject string, sites []state.Site) Concern {
 		return cmp.Or(rank(a)-rank(b), badSince(b).Compare(badSince(a)), cmp.Compare(a.URL, b.URL))
 	})
 	worst := sites[0]
-	c := newStackConcern(ConcernFeature, subject, SeverityWarning, state.Reason{ID: ReasonSiteCertificate, Message: describeCertificates(sites)})
+	c := newStackConcern(ConcernFeature, subject, SeverityWarning, state.Reason{ID: catalog.SiteCertificate, Message: describeCertificates(sites)})
 	c.Title = subject + ": the certificate of " + worst.URL + " " + certificateHeadlines[worst.Certificate.Status]
 	c.Action = "see `gitopsctl logs " + subject + "`, and renew the certificate or correct its path; if it is intended, " +
 		"run `gitopsctl check " + c.Stack + " --accept`"

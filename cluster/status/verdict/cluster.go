@@ -44,7 +44,7 @@ func networkConcerns(notices []status.NetworkNotice) (all []Concern) {
 	for _, n := range notices {
 		c := newConcern(ConcernCluster, "cluster", SeverityWarning, n.Reason)
 		c.named = n.Stacks
-		if c.Reason == status.ReasonBalancingDisabled {
+		if c.Reason == catalog.NetworkVIPDisabled {
 			c.Severity = SeverityInfo
 		}
 		all = append(all, c)
@@ -58,22 +58,22 @@ func nodeConcerns(n *state.Node, e Evidence) []Concern {
 	case n.Joining():
 		return nil
 	case n.Gone != nil:
-		c.Reason, c.Since, c.Action = nodes.ReasonGone, n.Gone.Since, "check the machine, its agent and its network"
+		c.Reason, c.Since, c.Action = catalog.NodeGone, n.Gone.Since, "check the machine, its agent and its network"
 		c.Message = fmt.Sprintf("%s has been unreachable for %s", c.Subject, max(0, e.Now.Sub(c.Since)).Round(time.Second))
 		c.Title = c.Subject + " is unreachable"
 		if n.Gone.Held {
-			c.Reason = nodes.ReasonHeld
+			c.Reason = catalog.NodeHeld
 			c.Action = "if it is down, run `gitopsctl node confirm-gone " + n.Name + "` to replace its tasks"
 		}
 		if n.Availability == state.Drained { // planned maintenance
 			c.Severity = SeverityWarning
 		}
 	case n.Stuck != "" && !n.Unheard:
-		c.Reason, c.Severity = ReasonNodeStuck, SeverityCritical
+		c.Reason, c.Severity = catalog.NodeStuck, SeverityCritical
 		if n.StuckBy() == state.CauseRuntime {
-			c.Reason = nodes.ReasonRuntime
+			c.Reason = catalog.NodeRuntime
 		}
-		namesCause := func(o Notice) bool { return o.Node == n.Name && (o.ID == c.Reason || o.ID == ReasonDiskFull) }
+		namesCause := func(o Notice) bool { return o.Node == n.Name && (o.ID == c.Reason || o.ID == catalog.NodeDiskFull) }
 		if slices.ContainsFunc(e.Notices, namesCause) {
 			return nil
 		}
@@ -105,7 +105,7 @@ func unjoinedNodeConcerns(e Evidence) (out []Concern) {
 			continue
 		}
 		isCovered[name] = true
-		c := Concern{Kind: ConcernNode, Subject: "node " + name, Node: name, Reason: ReasonNodeNotJoined}
+		c := Concern{Kind: ConcernNode, Subject: "node " + name, Node: name, Reason: catalog.NodeNotJoined}
 		c.Severity = SeverityError
 		c.Title = c.Subject + " has not joined"
 		c.Message = c.Title + ", so its stacks wait (the cluster has " + state.ListSome(joined) + ")"

@@ -6,20 +6,7 @@
 // types under their released names.
 package verdict
 
-import "github.com/gitopsd/gitopsd/reconcile/state"
-
 // The reasons that the rules know, apart from those of package reconcile.
 const (
-	ReasonNoLeader      = "cluster.no-leader"
-	ReasonNodeStuck     = "node.stuck"
-	ReasonDiskFull      = "node.disk-full"
-	ReasonNodeNotJoined = "node.not-joined"
-	ReasonStackMissing  = "stack.missing"
-	ReasonStopped       = state.ReasonStopped
-	ReasonRoutePending  = "route.pending"
-	ReasonSiteUnproven  = "site.unproven"
-	RuleVariableUnset   = "variable-unset"
-
-	reasonNoTasks     = state.ReasonNoTasks     // the notice of a route whose service has no ready task
-	reasonDataMissing = state.ReasonDataMissing // of a waiting task, and of the notice that lists the remedies
+	RuleVariableUnset = "variable-unset"
 )

@@ -9,8 +9,6 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/nodes"
-	"github.com/gitopsd/gitopsd/reconcile/plan"
-	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/routes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
@@ -35,7 +33,7 @@ var endRules = []struct {
 	applies func(*facts) bool
 	result  func(*facts, *Progress)
 }{
-	{"removal broke a site", func(f *facts) bool { return f.Removing && f.first.ID == plan.ReasonRouteErrors }, endAs(EndStalled)},
+	{"removal broke a site", func(f *facts) bool { return f.Removing && f.first.ID == catalog.RouteErrors }, endAs(EndStalled)},
 	{"being removed", func(f *facts) bool { return f.Removing }, nil},
 	{"returning after its successor failed", (*facts).isReturning, nil},
 	{"source held", func(f *facts) bool { return SourceHold(f.source.Waiting, f.source.Trouble).End != "" }, (*facts).endWithSource},
@@ -56,11 +54,11 @@ func ProgressToward(v *state.View, status *status.StackStatus, revision manifest
 	p := Progress{Stack: status.Name, Revision: revision, Services: len(status.Services)}
 	e, exists := v.Stacks.Get(status.Name)
 	if !exists {
-		p.End, p.Reason = EndRemoved, state.Reason{ID: plan.ReasonPruned, Message: "the stack was removed"}
+		p.End, p.Reason = EndRemoved, state.Reason{ID: catalog.ReasonPrune, Message: "the stack was removed"}
 		return p
 	}
 	for _, svc := range status.Services {
-		if svc.Reason.ID != plan.ReasonPruned { // otherwise it is not part of the revision
+		if svc.Reason.ID != catalog.ReasonPrune { // otherwise it is not part of the revision
 			p.Desired, p.Updated, p.Ready = p.Desired+svc.Desired, p.Updated+svc.Updated, p.Ready+svc.Ready
 		}
 	}
@@ -107,7 +105,7 @@ func SourceHold(waiting []state.Reason, trouble *state.Reason) Progress {
 	switch {
 	case len(waiting) > 0:
 		return Progress{End: EndBlocked, Reason: waiting[0]}
-	case trouble != nil && trouble.ID == plan.ReasonRender:
+	case trouble != nil && trouble.ID == catalog.RenderFailed:
 		return Progress{End: EndFailed, Reason: *trouble}
 	}
 	return Progress{}
@@ -133,8 +131,8 @@ func (f *facts) isSuperseded() bool {
 
 // awaitsOtherStack reports whether the result rests on a failing site, while a stack on its networks is being deployed.
 func (f *facts) awaitsOtherStack() bool {
-	isStalled := f.Outcome.Kind == state.Stalled && f.Outcome.Reason.ID == plan.ReasonRouteErrors
-	isFailing := f.Outcome.Kind == state.Deployed && f.status.Down.ID == plan.ReasonRouteErrors
+	isStalled := f.Outcome.Kind == state.Stalled && f.Outcome.Reason.ID == catalog.RouteErrors
+	isFailing := f.Outcome.Kind == state.Deployed && f.status.Down.ID == catalog.RouteErrors
 	if !isStalled && !isFailing || !f.isApplied() && !f.wentBack() {
 		return false
 	}
@@ -160,7 +158,7 @@ func (f *facts) endWithSource(p *Progress) {
 // endSuperseded finds the outcome of the awaited release after a newer one has replaced it.
 func (f *facts) endSuperseded(p *Progress) {
 	p.End = EndSuperseded
-	p.Reason = state.Reason{ID: plan.ReasonRevision, Message: f.Outcome.Change() + " arrived before the rollout finished"}
+	p.Reason = state.Reason{ID: catalog.ReasonRevision, Message: f.Outcome.Change() + " arrived before the rollout finished"}
 	all := deployment.All(f.Stack)
 	if at := slices.IndexFunc(all, func(o state.Outcome) bool { return o.Release == f.awaited }); at >= 0 {
 		p.Reason = state.Reason{}
@@ -186,7 +184,7 @@ func (f *facts) endHeld(p *Progress) {
 	case f.Waits != nil && !builds.IsBuilding(&f.Stack):
 		p.End, p.Reason = EndBlocked, *f.Waits
 	case f.status.Suspended:
-		p.End, p.Reason = EndSuspended, state.Reason{ID: plan.ReasonSuspended, Message: "gitops.yaml sets suspend: true"}
+		p.End, p.Reason = EndSuspended, state.Reason{ID: catalog.StackSuspended, Message: "gitops.yaml sets suspend: true"}
 	}
 }
 
@@ -216,17 +214,17 @@ func (f *facts) endWithOutcome(p *Progress) {
 // countRollout counts the tasks of the applied release. A step of a canary ends the wait for it.
 func (f *facts) countRollout(p *Progress) {
 	p.Desired, p.Updated = 0, 0
-	if p.Reason.ID == plan.ReasonPruned || findService(f.status, p.Reason.Cause.Service).IsUndoneEarlier {
+	if p.Reason.ID == catalog.ReasonPrune || findService(f.status, p.Reason.Cause.Service).IsUndoneEarlier {
 		p.Reason = state.Reason{} // it is not about this rollout
 	}
 	p.IsWatched = slices.ContainsFunc(f.status.Services, func(svc status.ServiceStatus) bool { return svc.Step == state.StepMonitoring })
 	for _, svc := range f.status.Services {
 		desired, updated, begun := releaseTaskCounts(f.view, f.Stack, svc)
 		isUp := svc.Step == state.StepDone || svc.Step == state.StepMonitoring && svc.Ready >= desired && servesTarget(f.view, svc)
-		p.IsWatched = p.IsWatched && (begun && isUp || svc.Reason.ID == plan.ReasonPruned)
+		p.IsWatched = p.IsWatched && (begun && isUp || svc.Reason.ID == catalog.ReasonPrune)
 		p.Desired, p.Updated = p.Desired+desired, p.Updated+updated
 		why := svc.Reason
-		if svc.Autoscale != nil && why.ID == plan.ReasonNoPlace && svc.Ready > 0 && svc.Updated > 0 {
+		if svc.Autoscale != nil && why.ID == catalog.TaskUnplaced && svc.Ready > 0 && svc.Updated > 0 {
 			why = svc.Canary // slots without room do not hide the step
 		}
 		if begun && why.Is(catalog.ClassStep) { // otherwise an older revision's rollout is waiting, and this one ends it
@@ -248,7 +246,7 @@ func servesTarget(v *state.View, svc status.ServiceStatus) bool {
 		if t.Desired != state.DesiredRun {
 			continue
 		}
-		isApplied := t.Over() || t.Report.Spec == t.Spec && t.Report.Reason.ID != converge.ReasonReload
+		isApplied := t.Over() || t.Report.Spec == t.Spec && t.Report.Reason.ID != catalog.TaskReload
 		if !isApplied || slices.ContainsFunc(converge.Entrances(v.ServiceSpec(t.Spec), &t.Report), isClosed) {
 			return false
 		}
@@ -272,9 +270,9 @@ func isRestarting(v *state.View, stack string) bool {
 // isRotating reports whether the tasks of a service are getting new credentials, and nothing has gone wrong so far.
 func isRotating(svc status.ServiceStatus) bool {
 	isSuccessor := func(t status.TaskStatus) bool {
-		return t.Why.ID == rollout.ReasonRotated && t.Desired != state.DesiredStop && t.Done.IsZero()
+		return t.Why.ID == catalog.TaskCredentials && t.Desired != state.DesiredStop && t.Done.IsZero()
 	}
-	return svc.Reason.ID == rollout.ReasonRotated || svc.Health == status.Progressing && slices.ContainsFunc(svc.Tasks, isSuccessor)
+	return svc.Reason.ID == catalog.TaskCredentials || svc.Health == status.Progressing && slices.ContainsFunc(svc.Tasks, isSuccessor)
 }
 
 // releaseTaskCounts returns how many tasks of a service the applied release wants, and how many run it. The service's

@@ -4,13 +4,14 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
-	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
 // This file makes expired credentials the cause of what follows from them.
 
 // isExpiry reports whether a concern is the secret store's notice of expired credentials.
-func (c Concern) isExpiry() bool { return c.Kind == ConcernFeature && c.Reason == state.ReasonExpired }
+func (c Concern) isExpiry() bool {
+	return c.Kind == ConcernFeature && c.Reason == catalog.SecretStoreExpired
+}
 
 // kindRank orders the concerns of one severity: causes before effects.
 func (c Concern) kindRank() int {

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
@@ -24,7 +25,7 @@ func (f *facts) remainingKeep() (left time.Duration) {
 		isFailureHook := release.Stack.Hooks != nil && release.Stack.Hooks.OnFailure == st.Name
 		hasTarget := exists && svc.Target == release.Services[st.Name]
 		switch {
-		case isFailureHook, st.IsUndoneEarlier, st.Reason.ID == ReasonStopped:
+		case isFailureHook, st.IsUndoneEarlier, st.Reason.ID == catalog.ServiceStopped:
 		case hasTarget && st.Step == state.StepDone && st.Health != status.Progressing:
 		case hasTarget && hasSwitched(f.view, svc, st):
 			left = max(left, rollout.PausedUntil(*svc, f.view.ServiceSpec(svc.Target)).Sub(f.view.At))

@@ -5,8 +5,6 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
-	"github.com/gitopsd/gitopsd/reconcile/plan"
-	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
 )
@@ -50,7 +48,7 @@ func LabelOfOutcome(o state.Outcome) string {
 // LabelOfStep returns the label of a rollout that waits for an operator with this reason, or "".
 func LabelOfStep(why state.Reason) string {
 	switch {
-	case why.ID == rollout.ReasonFailing:
+	case why.ID == catalog.RolloutCanaryFailing:
 		return LabelCanaryFailing
 	case why.Is(catalog.ClassStep):
 		return LabelAwaitingPromotion
@@ -74,10 +72,10 @@ func describeLeftOut(s *status.StackStatus) string {
 	var parts []string
 	for i := range s.Services {
 		switch svc := &s.Services[i]; {
-		case svc.Reason.ID == plan.ReasonPruned:
+		case svc.Reason.ID == catalog.ReasonPrune:
 		case svc.IsUndoneEarlier:
 			parts = append(parts, "the rolled-back change of "+svc.Name)
-		case svc.Reason.ID == ReasonStopped && (!IsJob(svc) || svc.Step != state.StepDone):
+		case svc.Reason.ID == catalog.ServiceStopped && (!IsJob(svc) || svc.Step != state.StepDone):
 			parts = append(parts, "the stopped service "+svc.Name)
 		}
 	}

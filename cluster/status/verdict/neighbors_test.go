@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
 )
@@ -47,7 +48,7 @@ func TestStallCoversOnlyTheSitesThatFailedBeforeIt(t *testing.T) {
 func TestReaderOfOneStackGetsItsOwnBackupConcern(t *testing.T) {
 	e := Evidence{Stacks: []status.StackStatus{{Name: "a", Ready: true}, {Name: "b", Ready: true}}}
 	for _, s := range e.Stacks {
-		e.Notices = append(e.Notices, Notice{Stack: s.Name, Service: "db", Reason: state.Reason{ID: state.ReasonBackupFailed}, Repository: "nas"})
+		e.Notices = append(e.Notices, Notice{Stack: s.Name, Service: "db", Reason: state.Reason{ID: catalog.BackupFailed}, Repository: "nas"})
 	}
 	all := Concerns(e)
 	if got := Causes(all); len(got) != 1 || got[0].Subject != "repository nas" || !slices.Equal(got[0].Affects, []string{"a/db", "b/db"}) {

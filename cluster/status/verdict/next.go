@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/migration"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -133,14 +133,16 @@ func (f failure) isKeptForData() bool {
 }
 
 // isHeld reports whether an operation on its volumes, such as a rollback with data, has stopped the service.
-func (f failure) isHeld() bool { return findService(f.stack, f.Service).Reason.ID == "volume.held" }
+func (f failure) isHeld() bool {
+	return findService(f.stack, f.Service).Reason.ID == catalog.VolumeHeld
+}
 
 func (f failure) servesUnchecked() bool {
 	svc := findService(f.stack, f.Service)
 	return servesUnchecked(svc) && svc.Step == state.StepPaused && svc.Reason.Cause.Site == ""
 }
 
-func (f failure) isForSite() bool { return f.stack.Outcome.Reason.ID == plan.ReasonRouteErrors }
+func (f failure) isForSite() bool { return f.stack.Outcome.Reason.ID == catalog.RouteErrors }
 
 // next returns the advice of the first rule that applies, or "".
 func (f failure) next() string {
@@ -267,7 +269,7 @@ func (c *Concern) advise(f failure) {
 func (c *Concern) findCulprit(all []status.StackStatus) (found *status.StackStatus) {
 	for i := 0; i < len(all) && c.site != "" && c.Action != ""; i++ {
 		o := &all[i].Outcome
-		isSuspect := o.Kind == state.Stalled && o.Reason.Cause.Site == c.site && o.Reason.ID != state.ReasonSiteAwaited
+		isSuspect := o.Kind == state.Stalled && o.Reason.Cause.Site == c.site && o.Reason.ID != catalog.SiteAwaited
 		if isSuspect && all[i].Source == c.Source {
 			found = &all[i]
 		}
@@ -322,7 +324,7 @@ func describeNow(s *status.StackStatus, service string) string {
 	if failing := graded(state.SiteFailing); len(failing) > 0 {
 		return "down: " + describeSites(failing[:1])
 	}
-	if svc := findService(s, service); svc.Reason.ID == converge.ReasonCrashLoop {
+	if svc := findService(s, service); svc.Reason.ID == catalog.TaskCrashLoop {
 		return "running between two crashes"
 	}
 	if working := graded(state.SiteWorking); len(working) > 0 {

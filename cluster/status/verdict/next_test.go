@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -48,7 +48,7 @@ func TestNextStepAfterAFailedUpdate(t *testing.T) {
 		},
 	} {
 		c.update.Service, c.update.From, c.update.To = "web", "app:1", "app:2"
-		why := state.Reason{ID: converge.ReasonExit, Message: "exited with code 1"}
+		why := state.Reason{ID: catalog.TaskExited, Message: "exited with code 1"}
 		task := status.TaskStatus{Report: state.Report{Failures: 2, Reason: why, Ended: why}}
 		svc := status.ServiceStatus{
 			Stack: "shop", Name: "web", Health: status.Degraded, Desired: 1, Reason: why, Tasks: []status.TaskStatus{task},
@@ -83,7 +83,7 @@ func TestDeploymentIDChangesWithTheResult(t *testing.T) {
 }
 
 func TestFailedJobBesideAWorkingSiteNeedsNoRestore(t *testing.T) {
-	why := state.Reason{ID: converge.ReasonExit, Message: "exited with code 1", Cause: state.Cause{Service: "migrate"}}
+	why := state.Reason{ID: catalog.TaskExited, Message: "exited with code 1", Cause: state.Cause{Service: "migrate"}}
 	got := Concerns(Evidence{Stacks: []status.StackStatus{{
 		Name: "shop", Outcome: state.Outcome{Kind: state.Stalled, Reason: why},
 		Services: []status.ServiceStatus{
@@ -99,7 +99,7 @@ func TestFailedJobBesideAWorkingSiteNeedsNoRestore(t *testing.T) {
 }
 
 func TestStalledValueIsCorrectedWithoutACommit(t *testing.T) {
-	why := state.Reason{ID: converge.ReasonExit, Message: "exited with code 1", Cause: state.Cause{Service: "migrate"}}
+	why := state.Reason{ID: catalog.TaskExited, Message: "exited with code 1", Cause: state.Cause{Service: "migrate"}}
 	revision := manifest.Revision{Commit: "2f1e732d"}
 	outcome := state.Outcome{
 		Kind: state.Stalled, Reason: why, Revision: revision,

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/gitopsd/gitopsd/reconcile/plan"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
 )
@@ -72,14 +72,14 @@ func findSharedCause(s *status.StackStatus, stacks map[string]*status.StackStatu
 	case owner == nil:
 		return c, false
 	case proxy == "":
-		why := state.Reason{ID: ReasonStopped, Message: "sites that need it fail"}
+		why := state.Reason{ID: catalog.ServiceStopped, Message: "sites that need it fail"}
 		c = newStackConcern(ConcernService, subject, SeverityWarning, why)
 		c.Title = subject + " is stopped"
 		c.Action = "run `gitopsctl start " + subject + "`"
 	case owner.Outcome.Kind == state.Stalled: // its update is the cause
 		return c, false
 	default:
-		why := state.Reason{ID: plan.ReasonRouteErrors, Message: "this proxy answers no request, although the tasks behind it do"}
+		why := state.Reason{ID: catalog.RouteErrors, Message: "this proxy answers no request, although the tasks behind it do"}
 		c = newStackConcern(ConcernService, subject, SeverityCritical, why)
 		c.Title = subject + titleOfSilence
 		c.Action = "see `gitopsctl logs " + subject + "`, and run `gitopsctl restart " + subject + "`"
@@ -91,7 +91,7 @@ func findSharedCause(s *status.StackStatus, stacks map[string]*status.StackStatu
 
 // findAwaitedOutage returns the concern of the site for which a stack has stalled, if c is about that stall.
 func findAwaitedOutage(c *Concern, statuses map[string]*status.StackStatus, ofStack map[string][]*Concern) *Concern {
-	if c.Reason != state.ReasonSiteAwaited {
+	if c.Reason != catalog.SiteAwaited {
 		return nil
 	}
 	stalled := statuses[c.Stack]

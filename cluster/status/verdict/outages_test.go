@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gitopsd/gitopsd/reconcile/plan"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
 )
@@ -17,7 +17,7 @@ func downStack(name string, site state.Site) status.StackStatus {
 	site.Grade = state.SiteFailing
 	return status.StackStatus{
 		Name: name, Outcome: state.Outcome{Kind: state.Deployed}, Sites: []state.Site{site}, DownSince: time.Unix(int64(name[0]), 0),
-		Down: state.Reason{ID: plan.ReasonRouteErrors, Message: "fails", Cause: state.Cause{Service: "web", Site: site.URL}},
+		Down: state.Reason{ID: catalog.RouteErrors, Message: "fails", Cause: state.Cause{Service: "web", Site: site.URL}},
 	}
 }
 
@@ -71,7 +71,7 @@ func TestStoppedDatabaseIsTheOneCause(t *testing.T) {
 }
 
 func TestStallForAnUnrelatedSiteIsItsEffect(t *testing.T) {
-	why := state.Reason{ID: state.ReasonSiteAwaited, Message: "a site fails", Cause: state.Cause{Code: state.CauseOtherStack, Site: "blog.test"}}
+	why := state.Reason{ID: catalog.SiteAwaited, Message: "a site fails", Cause: state.Cause{Code: state.CauseOtherStack, Site: "blog.test"}}
 	photos := status.StackStatus{
 		Name: "photos", Outcome: state.Outcome{Kind: state.Stalled, Reason: why}, Reasons: []state.Reason{why},
 		Updates: []status.Update{{Service: "web", Phase: status.UpdateOpen, Checkpoint: time.Unix(1, 0)}},

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -24,12 +25,12 @@ func awaitedImage(s *status.StackStatus) string {
 	}
 	for i := range s.Services {
 		task := failingTask(&s.Services[i])
-		if task != nil && task.Report.Reason.ID == state.ReasonImageMissing && NamesCommit(task.Image, s.Outcome.Revision) {
+		if task != nil && task.Report.Reason.ID == catalog.ImageMissing && NamesCommit(task.Image, s.Outcome.Revision) {
 			return task.Image
 		}
 	}
 	f, _ := findFailure(s, s.Outcome.Reason.Cause.Service)
-	if s.Outcome.Reason.ID == state.ReasonImageMissing && NamesCommit(f.To, s.Outcome.Revision) {
+	if s.Outcome.Reason.ID == catalog.ImageMissing && NamesCommit(f.To, s.Outcome.Revision) {
 		return f.To
 	}
 	return ""
@@ -42,10 +43,10 @@ func withAwaitedImage(s *status.StackStatus, all []Concern) []Concern {
 		return all
 	}
 	isEffect := func(c Concern) bool {
-		isMissing := c.Reason == state.ReasonImageMissing && NamesCommit(c.Message, s.Outcome.Revision)
+		isMissing := c.Reason == catalog.ImageMissing && NamesCommit(c.Message, s.Outcome.Revision)
 		return isMissing || c.isDependent || c.Kind == ConcernRollback
 	}
-	why := state.Reason{ID: state.ReasonImageMissing, Message: "waiting for CI to push " + FamiliarName(image)}
+	why := state.Reason{ID: catalog.ImageMissing, Message: "waiting for CI to push " + FamiliarName(image)}
 	note := newStackConcern(ConcernDeployment, s.Name, SeverityInfo, why)
 	note.Title = s.Name + " waits for its image"
 	return append(slices.DeleteFunc(slices.Clone(all), isEffect), note)

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -15,7 +16,7 @@ func TestPreviewWaitsOnlyForTheImageOfItsCommit(t *testing.T) {
 		waits         bool
 	}{{"apps#1", "web:abcdef0", true}, {"apps#1", "web:typo", false}, {"apps", "web:abcdef0", false}} {
 		for _, kind := range []state.OutcomeKind{"", state.Stalled, state.RolledBack} {
-			why := state.Reason{ID: state.ReasonImageMissing, Message: c.image + " was not found", Cause: state.Cause{Service: "web"}}
+			why := state.Reason{ID: catalog.ImageMissing, Message: c.image + " was not found", Cause: state.Cause{Service: "web"}}
 			s := status.StackStatus{Name: "shop", Source: c.source, Reasons: []state.Reason{why}}
 			s.Outcome = state.Outcome{Kind: kind, Reason: why, Revision: manifest.Revision{Commit: "abcdef0123"}}
 			if kind == state.RolledBack {

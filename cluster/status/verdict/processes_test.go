@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
 )
@@ -49,7 +49,7 @@ func TestWarningOfARunningTask(t *testing.T) {
 }
 
 func TestCrashLoopSaysWhenTheNextAttemptIs(t *testing.T) {
-	exit := state.Reason{ID: converge.ReasonExit, Message: "exited with code 1"}
+	exit := state.Reason{ID: catalog.TaskExited, Message: "exited with code 1"}
 	report := state.Report{Phase: state.PhaseWaiting, Attempt: 7, Failures: 7, Retry: true, Reason: exit, Ended: exit, RestartUnix: 3723}
 	got := onlyCause(t, stackWithTask(status.Degraded, 0, state.DesiredRun, report))
 	if !strings.HasSuffix(got.Cause, "(6 restarts; next attempt at 01:02:03 UTC)") {

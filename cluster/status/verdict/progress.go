@@ -5,10 +5,7 @@ import (
 	"fmt"
 
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
-	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
-	"github.com/gitopsd/gitopsd/reconcile/plan"
-	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -86,7 +83,7 @@ func (p *Progress) endWith(o state.Outcome) {
 
 // hasTaskFailed reports whether a reason is about a task whose program has failed.
 func hasTaskFailed(reason string) bool {
-	return catalog.Lookup(reason).Is(catalog.ClassCrash) || reason == converge.ReasonAttempts || reason == rollout.ReasonDeadline
+	return catalog.Lookup(reason).Is(catalog.ClassCrash) || reason == catalog.TaskAttempts || reason == catalog.RolloutDeadline
 }
 
 // adviseOnStall returns the next step for a deployment that has stalled, because a task has failed.
@@ -140,7 +137,7 @@ func (p Progress) headline() (Severity, string) {
 	ending, needsAttention := endings[p.End]
 	subject := cmp.Or(p.Stack, fmt.Sprintf("commit %.8s", p.Revision.Commit))
 	switch {
-	case p.Reason.ID == plan.ReasonPinned: // it may match Git now, but it will not follow the next commit
+	case p.Reason.ID == catalog.StackPinned: // it may match Git now, but it will not follow the next commit
 		ending = endings[EndPinned]
 	case !needsAttention:
 		return "", ""

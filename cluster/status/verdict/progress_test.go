@@ -3,7 +3,7 @@ package verdict
 import (
 	"testing"
 
-	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
 )
@@ -12,7 +12,7 @@ func TestAChangeInPlaceServesOnceItsNodeConfirmsIt(t *testing.T) {
 	for name, report := range map[string]state.Report{
 		"confirmed":     {Spec: "new"},
 		"unconfirmed":   {Spec: "old"},
-		"failed reload": {Spec: "new", Reason: state.Reason{ID: converge.ReasonReload}},
+		"failed reload": {Spec: "new", Reason: state.Reason{ID: catalog.TaskReload}},
 	} {
 		report.Phase = state.PhaseRunning
 		task := status.TaskStatus{Task: state.Task{Spec: "new", Desired: state.DesiredRun}, Report: report}

@@ -6,13 +6,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/gitopsd/gitopsd/reconcile/answers"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
-	"github.com/gitopsd/gitopsd/reconcile/nodes"
-	"github.com/gitopsd/gitopsd/reconcile/plan"
-	"github.com/gitopsd/gitopsd/reconcile/rollout"
-	"github.com/gitopsd/gitopsd/reconcile/scaling"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -25,11 +20,11 @@ func serviceConcern(stack *status.StackStatus, svc *status.ServiceStatus) (Conce
 	if c, isStuck := stuckConcern(svc); isStuck {
 		return c, true
 	}
-	if stack.Removing || svc.Reason.ID == plan.ReasonPruned || svc.Health == status.Suspended {
+	if stack.Removing || svc.Reason.ID == catalog.ReasonPrune || svc.Health == status.Suspended {
 		return Concern{}, false
 	}
 	task := failingTask(svc)
-	isUnreachable := svc.Down.ID != "" && svc.Down.ID != answers.ReasonPortUnused && !servesUnchecked(svc)
+	isUnreachable := svc.Down.ID != "" && svc.Down.ID != catalog.PortUnused && !servesUnchecked(svc)
 	isPaused := svc.Step == state.StepPaused
 	switch {
 	case isUnreachable && !(isPaused && isDown(svc, task)): // otherwise the reason of the pause says more
@@ -57,7 +52,7 @@ func newServiceConcern(svc *status.ServiceStatus, severity Severity, why state.R
 
 // servesUnchecked reports whether a service serves although it fails the health check of its image.
 func servesUnchecked(svc *status.ServiceStatus) bool {
-	return svc.Down.ID == converge.ReasonUnhealthy
+	return svc.Down.ID == catalog.TaskUnhealthy
 }
 
 // isRestartingRoutinely reports whether a service only lacks tasks that have exited by design, and restart.
@@ -78,7 +73,7 @@ func isUnhealthy(svc *status.ServiceStatus) bool {
 }
 
 func isUnknown(task *status.TaskStatus) bool {
-	return task != nil && task.Report.Reason.ID == nodes.ReasonRuntime
+	return task != nil && task.Report.Reason.ID == catalog.NodeRuntime
 }
 
 func isDown(svc *status.ServiceStatus, task *status.TaskStatus) bool {
@@ -86,7 +81,7 @@ func isDown(svc *status.ServiceStatus, task *status.TaskStatus) bool {
 }
 
 func cannotStart(svc *status.ServiceStatus, task *status.TaskStatus) bool {
-	return svc.Reason.ID == plan.ReasonNoPlace && svc.Health != status.Healthy ||
+	return svc.Reason.ID == catalog.TaskUnplaced && svc.Health != status.Healthy ||
 		task != nil && (task.Report.Retry || task.Report.Phase == state.PhaseUnknown)
 }
 
@@ -109,7 +104,7 @@ func outageConcern(svc *status.ServiceStatus, task *status.TaskStatus) Concern {
 	if task != nil && c.Reason == task.Report.Reason.ID {
 		why = task.Report.Reason
 	}
-	c.isDependent = svc.NotStarted || converge.Gated(why) && why.ID == c.Reason && why.ID != converge.ReasonSuperseded
+	c.isDependent = svc.NotStarted || converge.Gated(why) && why.ID == c.Reason && why.ID != catalog.TaskSuperseded
 	c.awaitsStack = c.isDependent && converge.OfStack(why)
 	c.blamedTask = why.Task(svc.Stack)
 	return c
@@ -121,16 +116,16 @@ func lesserConcern(svc *status.ServiceStatus) (Concern, bool) {
 	switch {
 	case svc.Reason.Is(catalog.ClassStep):
 		c.Kind = ConcernDeployment
-		if c.Reason == rollout.ReasonFailing {
+		if c.Reason == catalog.RolloutCanaryFailing {
 			c.Severity = SeverityError
 		}
 	case svc.Drifted > 0:
 		c.Kind, c.Action = ConcernDrift, "see `gitopsctl diff "+svc.Stack+"`"
-	case svc.Reason.ID == scaling.ReasonUnmeasured:
+	case svc.Reason.ID == catalog.AutoscaleUnmeasured:
 	case svc.Down.ID != "":
 		c.Reason = svc.Down.ID
 		c.quote(c.Subject+": ", svc.Down)
-	case svc.Reason.ID == converge.ReasonUnhealthy && svc.Health == status.Healthy: // it has recovered
+	case svc.Reason.ID == catalog.TaskUnhealthy && svc.Health == status.Healthy: // it has recovered
 		c.Severity = SeverityInfo
 		c.Title = c.Subject + " was restarted"
 	default:
@@ -152,7 +147,7 @@ func outageState(svc *status.ServiceStatus, task *status.TaskStatus) string {
 		return "did not complete"
 	case svc.Ready < svc.Desired:
 		return "is partly down"
-	case task != nil && task.Report.Ended.ID == converge.ReasonOOM && task.Report.Reason.ID == converge.ReasonCrashLoop:
+	case task != nil && task.Report.Ended.ID == catalog.TaskOOM && task.Report.Reason.ID == catalog.TaskCrashLoop:
 		return "keeps running out of memory"
 	case svc.Step == state.StepDone:
 		return "is failing"
@@ -167,7 +162,7 @@ func (c Concern) IsCrash() bool {
 
 // IsOutage reports whether a concern fails a deployment. A task that exited with code 0 may have been meant to.
 func (c Concern) IsOutage() bool {
-	return c.Severity == SeverityCritical && c.Reason != plan.ReasonStopped || c.IsCrash()
+	return c.Severity == SeverityCritical && c.Reason != catalog.TaskStopped || c.IsCrash()
 }
 
 // failingTask returns the task that best explains why a service is not healthy, or nil.
@@ -176,12 +171,12 @@ func failingTask(svc *status.ServiceStatus) *status.TaskStatus {
 	for i := range svc.Tasks {
 		t := &svc.Tasks[i]
 		r := t.Report
-		isFailing := r.Reason.ID == converge.ReasonCrashLoop || r.Reason.ID == converge.ReasonReload ||
+		isFailing := r.Reason.ID == catalog.TaskCrashLoop || r.Reason.ID == catalog.TaskReload ||
 			!r.Ready() && (r.Reason.ID != "" || r.Failures > 0)
 		if !isFailing || t.Earlier || t.Desired == state.DesiredStop || svc.Schedule != nil {
 			continue
 		}
-		if r.Reason.ID == nodes.ReasonRuntime {
+		if r.Reason.ID == catalog.NodeRuntime {
 			return t
 		}
 		if found == nil || r.Failures > found.Report.Failures {
@@ -196,17 +191,17 @@ func describeOutage(c *Concern, svc *status.ServiceStatus, task *status.TaskStat
 	key := c.Subject
 	switch {
 	case svc.NotStarted:
-		c.Reason, c.Message = ReasonStackMissing, "no task is running for "+key+": the stack's rollout is stalled"
+		c.Reason, c.Message = catalog.StackMissing, "no task is running for "+key+": the stack's rollout is stalled"
 		c.Action = "fix the service that it waits for"
 		return
 	case svc.Health == status.Missing:
-		c.Reason = cmp.Or(c.Reason, ReasonStackMissing)
+		c.Reason = cmp.Or(c.Reason, catalog.StackMissing)
 		c.Message = strings.TrimSuffix("no task is running for "+key+": "+svc.Reason.Message, ": ")
 		return
 	case task != nil && (c.Reason == "" || !IsJob(svc) && isBetterExplained(svc, task.Report)):
 		describeTask(c, task)
 	case c.Reason == "":
-		c.Reason, c.Message = rollout.ReasonMissing, key+" is waiting for its tasks to start"
+		c.Reason, c.Message = catalog.TaskMissing, key+" is waiting for its tasks to start"
 	}
 	if svc.Ready > 0 && svc.Ready < svc.Desired {
 		c.Message = fmt.Sprintf("%s (%d of %d ready)%s", key, svc.Ready, svc.Desired, strings.TrimPrefix(c.Message, key))
@@ -219,7 +214,7 @@ func isBetterExplained(svc *status.ServiceStatus, r state.Report) bool {
 	why := svc.Reason
 	isAboutTask := why.Is(catalog.ClassRollout) || why.ID == r.Reason.ID || why.ID == r.Ended.ID
 	awaitsUser := svc.NeedsDecision || why.Is(catalog.ClassStep)
-	return r.Reason.ID == nodes.ReasonRuntime || isAboutTask && !awaitsUser
+	return r.Reason.ID == catalog.NodeRuntime || isAboutTask && !awaitsUser
 }
 
 // describeTask words a concern after a task's report. The reason of a crashing task is that of its last exit, so that
@@ -231,12 +226,12 @@ func describeTask(c *Concern, t *status.TaskStatus) {
 	c.Task = t.ID
 	c.Since = t.Since
 	c.Reported = t.Since
-	if o := r.Outage; o.BeganUnix != 0 && (o.EndedUnix == 0 || why.ID == converge.ReasonCrashLoop) {
+	if o := r.Outage; o.BeganUnix != 0 && (o.EndedUnix == 0 || why.ID == catalog.TaskCrashLoop) {
 		c.Since = time.Unix(o.BeganUnix, 0).UTC()
 		c.Margin = o.Margin
 	}
 	c.quote(key+": ", why)
-	isBetweenCrashes := why.ID == r.Ended.ID || why.ID == converge.ReasonCrashLoop || why.ID == converge.ReasonStarting
+	isBetweenCrashes := why.ID == r.Ended.ID || why.ID == catalog.TaskCrashLoop || why.ID == catalog.TaskStarting
 	switch {
 	case isBetweenCrashes && r.Failures >= converge.CrashLoopFailures && r.Ended.ID != "" && !t.Over():
 		c.Reason, c.Action = r.Ended.ID, logs
@@ -245,17 +240,17 @@ func describeTask(c *Concern, t *status.TaskStatus) {
 			restarts += "; next attempt at " + time.Unix(r.RestartUnix, 0).UTC().Format("15:04:05 MST")
 		}
 		switch {
-		case why.ID == converge.ReasonCrashLoop:
+		case why.ID == catalog.TaskCrashLoop:
 			c.Message = key + " " + why.Message
-		case r.Ended.ID == converge.ReasonExit:
+		case r.Ended.ID == catalog.TaskExited:
 			c.Message = fmt.Sprintf("%s keeps exiting with code %d (%s)", key, r.ExitCode, restarts)
 		default:
 			c.quote(fmt.Sprintf("%s keeps failing (%s): it ", key, restarts), r.Ended)
 		}
-	case why.ID == converge.ReasonExit, why.ID == converge.ReasonOOM, why.ID == converge.ReasonUnhealthy,
-		why.ID == converge.ReasonUnready, why.ID == converge.ReasonAttempts:
+	case why.ID == catalog.TaskExited, why.ID == catalog.TaskOOM, why.ID == catalog.TaskUnhealthy,
+		why.ID == catalog.TaskUnready, why.ID == catalog.TaskAttempts:
 		c.Message, c.Action = key+" "+why.Message, logs
-	case why.ID == converge.ReasonStarting:
+	case why.ID == catalog.TaskStarting:
 		c.Message = key + " " + why.Message
 	}
 	c.Action = cmp.Or(catalog.Lookup(c.Reason).Next(key), c.Action)

@@ -5,15 +5,10 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/gitopsd/gitopsd/reconcile/answers"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
-	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
 )
-
-// ReasonProxyStopped is given for a stack whose sites are unreachable, because a user has stopped their proxy.
-const ReasonProxyStopped = "site.proxy-stopped"
 
 // siteConcerns returns the outages of a stack's sites, a warning for the first that is not known to work, and a note for
 // those whose upstream outside is off.
@@ -22,11 +17,11 @@ func siteConcerns(s *status.StackStatus) (all []Concern) {
 		all = siteOutages(s)
 	}
 	if s.StoppedProxy != "" && !s.Removing {
-		why := state.Reason{ID: ReasonProxyStopped, Message: "its sites are unreachable, because the proxy " + s.StoppedProxy + " is stopped"}
+		why := state.Reason{ID: catalog.SiteProxyStopped, Message: "its sites are unreachable, because the proxy " + s.StoppedProxy + " is stopped"}
 		all = append(all, newStackConcern(ConcernFeature, s.Name, SeverityWarning, why.Advise("run `gitopsctl start %s`", s.StoppedProxy)))
 	}
 	concern := func(site state.Site, severity Severity, message string) Concern {
-		why := state.Reason{ID: ReasonSiteUnproven, Message: message}
+		why := state.Reason{ID: catalog.SiteUnproven, Message: message}
 		return newStackConcern(ConcernFeature, state.ServiceKey(s.Name, site.Service), severity, why)
 	}
 	at := slices.IndexFunc(s.Sites, func(site state.Site) bool { return isDoubted(site, s.Sites) || site.Answer == state.AnswerUnknown })
@@ -89,12 +84,12 @@ func siteOutage(s *status.StackStatus) Concern {
 			c.Margin = site.Margin
 		}
 	}
-	if why.ID == answers.ReasonErrorsRose { // some requests succeed, and the message has the next step
+	if why.ID == catalog.RouteErrorsRose { // some requests succeed, and the message has the next step
 		c.Severity = SeverityError
 	}
 	if isStalledForOutage(s) {
 		c.quote(c.Subject+": ", s.Outcome.Reason)
-	} else if why.ID != answers.ReasonErrorsRose {
+	} else if why.ID != catalog.RouteErrorsRose {
 		c.Action = adviseOnOutage(s)
 	}
 	return c
@@ -102,7 +97,7 @@ func siteOutage(s *status.StackStatus) Concern {
 
 // IsSiteOutage reports whether a concern is about a site that fails, and not about the tasks behind it.
 func IsSiteOutage(c Concern) bool {
-	return c.Reason == plan.ReasonRouteErrors && c.Title != c.Subject+" is down"
+	return c.Reason == catalog.RouteErrors && c.Title != c.Subject+" is down"
 }
 
 // adviseOnOutage names the logs of the task at fault, and the way to keep an answer such as a maintenance page.

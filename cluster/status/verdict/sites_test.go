@@ -3,7 +3,7 @@ package verdict
 import (
 	"testing"
 
-	"github.com/gitopsd/gitopsd/reconcile/plan"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
 )
@@ -17,7 +17,7 @@ func TestProxyGetsOneWarningForItsCertificates(t *testing.T) {
 	}
 	for subject, visible := range map[string][]status.StackStatus{"edge/proxy": stacks, "shop/web": stacks[2:]} {
 		all := Concerns(Evidence{Stacks: visible})
-		if len(all) != 1 || all[0].Subject != subject || all[0].Reason != ReasonSiteCertificate {
+		if len(all) != 1 || all[0].Subject != subject || all[0].Reason != catalog.SiteCertificate {
 			t.Errorf("want a warning for %s, got %+v", subject, all)
 		}
 	}
@@ -29,7 +29,7 @@ func TestOlderMaintenancePageBlamesNoUpdateAndCanBeAccepted(t *testing.T) {
 		Outcome: state.Outcome{Kind: state.Deployed},
 		Updates: []status.Update{{Service: "web", From: "shop:1", To: "shop:2"}},
 		Sites:   []state.Site{{URL: "shop.test", Answer: "503", IsUnrelated: true}},
-		Down:    state.Reason{ID: plan.ReasonRouteErrors, Message: "fails", Cause: state.Cause{Service: "web", Site: "shop.test"}},
+		Down:    state.Reason{ID: catalog.RouteErrors, Message: "fails", Cause: state.Cause{Service: "web", Site: "shop.test"}},
 	}}})[0]
 	if c.Update != "" || len(c.Steps) != 1 || c.Steps[0].Kind != StepAccept {
 		t.Errorf("got %+v", c)

@@ -9,10 +9,8 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/internal/clip"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
-	"github.com/gitopsd/gitopsd/reconcile/discovery"
 	"github.com/gitopsd/gitopsd/reconcile/migration"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
-	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -35,19 +33,19 @@ var reasonRules = []struct {
 	report  func(*stackReport, state.Reason)
 }{
 	{"rejected revision", (*stackReport).rejects, (*stackReport).addError},
-	{"absent node", hasID(state.ReasonNodeAbsent), (*stackReport).addAbsentNode},
-	{"rollback in progress", hasID(plan.ReasonRollingBack), (*stackReport).addRollback},
+	{"absent node", hasID(catalog.StackNodeAbsent), (*stackReport).addAbsentNode},
+	{"rollback in progress", hasID(catalog.RolloutRollingBack), (*stackReport).addRollback},
 	{"stall", (*stackReport).isStall, (*stackReport).addStall},
 	{"rollback", (*stackReport).isRollback, (*stackReport).addRollback},
 	{"earlier rollback", (*stackReport).isUndoneEarlier, (*stackReport).addEarlierRollback},
-	{"unapplied network settings", hasID(state.ReasonNetworkKept), (*stackReport).addDifference},
+	{"unapplied network settings", hasID(catalog.NetworkKept), (*stackReport).addDifference},
 	{"anything else", (*stackReport).isUnstated, (*stackReport).addNote},
 }
 
 // rulesOfConcerns are the warnings of a stack that also concern those who did not read its plan.
 var rulesOfConcerns = []string{
 	manifest.RuleExposed, manifest.RuleClosed, manifest.RuleSecretPending, manifest.RuleDataUnseen,
-	discovery.ReasonInvalidRule,
+	catalog.SiteInvalidRule,
 }
 
 func stackConcerns(s *status.StackStatus, sources []Source) []Concern {
@@ -62,14 +60,14 @@ func stackConcerns(s *status.StackStatus, sources []Source) []Concern {
 	r.out = append(r.out, siteConcerns(s)...)
 	for _, p := range s.Problems {
 		if slices.Contains(rulesOfConcerns, p.Rule) {
-			if p.Rule == discovery.ReasonInvalidRule { // the others name their service
+			if p.Rule == catalog.SiteInvalidRule { // the others name their service
 				p.Message = Location(p) + ": " + p.Message
 			}
 			r.out = append(r.out, newStackConcern(ConcernFeature, s.Name, SeverityWarning, state.Reason{ID: p.Rule, Message: p.Message}))
 		}
 	}
 	if s.Ready {
-		isKept := func(why state.Reason) bool { return why.ID == plan.ReasonPruned }
+		isKept := func(why state.Reason) bool { return why.ID == catalog.ReasonPrune }
 		if i := slices.IndexFunc(s.Reasons, isKept); i >= 0 { // Git no longer has it, or one of its services
 			r.out = append(r.out, newStackConcern(ConcernDeployment, s.Name, SeverityInfo, s.Reasons[i]))
 		}
@@ -101,9 +99,9 @@ func (r *stackReport) addReasons() {
 	switch { // these states fail `status` even if no reason explains them
 	case slices.ContainsFunc(r.out, isError):
 	case r.Outcome.Kind == state.Stalled:
-		r.addError(cmp.Or(r.Outcome.Reason, state.Reason{ID: rollout.ReasonPaused, Message: "the rollout is stalled"}))
+		r.addError(cmp.Or(r.Outcome.Reason, state.Reason{ID: catalog.RolloutPaused, Message: "the rollout is stalled"}))
 	case r.isRejected(), r.Health == status.Missing:
-		r.addError(state.Reason{ID: ReasonStackMissing, Message: "it is not deployed"})
+		r.addError(state.Reason{ID: catalog.StackMissing, Message: "it is not deployed"})
 	}
 }
 
@@ -125,7 +123,7 @@ func (r *stackReport) isStall(why state.Reason) bool {
 
 func (r *stackReport) isRollback(why state.Reason) bool {
 	isUndone := r.Outcome.Kind == state.RolledBack || r.Outcome.Kind == state.Aborted
-	return isUndone && r.Outcome.Reason.ID != "" && why.Repeats(r.Outcome.Reason) || why.ID == plan.ReasonRolledBack
+	return isUndone && r.Outcome.Reason.ID != "" && why.Repeats(r.Outcome.Reason) || why.ID == catalog.RolloutRolledback
 }
 
 func (r *stackReport) isUndoneEarlier(why state.Reason) bool {
@@ -144,7 +142,7 @@ func (r *stackReport) add(kind ConcernKind, severity Severity, title string, why
 	c.Task = why.Task(r.Name)
 	c.awaitsStack = converge.OfStack(why)
 	c.isDependent = c.awaitsStack
-	if why.ID == rollout.ReasonPolicy {
+	if why.ID == catalog.PolicyDenied {
 		c.Action = adviseOnDenial(why, r.Problems)
 	}
 	if kind == ConcernRollback || why == r.Outcome.Reason {
@@ -199,7 +197,7 @@ func (r *stackReport) addRollback(why state.Reason) {
 	if r.Outcome.Kind == "" {
 		c.Title = r.Name + " is being rolled back"
 	}
-	if why.ID == plan.ReasonRollingBack || r.Outcome.Trigger.IsValue() { // no commit corrects a stored value
+	if why.ID == catalog.RolloutRollingBack || r.Outcome.Trigger.IsValue() { // no commit corrects a stored value
 		c.Severity = SeverityError
 	}
 }

@@ -6,7 +6,6 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
-	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
 )
@@ -42,7 +41,7 @@ func decide(p Progress, stack *status.StackStatus, concerns []Concern) Verdict {
 		if (c.IsOutage() || c.is(catalog.ClassFails)) && isBetterCause {
 			v.Failure = &c
 		}
-		v.IsConfirming = v.IsConfirming || c.Reason == ReasonRoutePending
+		v.IsConfirming = v.IsConfirming || c.Reason == catalog.RoutePending
 	}
 	if v.Failure != nil && stack.Health == status.Healthy {
 		stack.Health = status.Degraded
@@ -82,10 +81,10 @@ func isResuming(v *state.View, stack *status.StackStatus) bool {
 // AppliedProgress returns how far a stack is with its applied release, given its progress toward the newest revision.
 func AppliedProgress(p Progress, s *status.StackStatus) Progress {
 	p.Revision = s.Outcome.Revision
-	if p.Reason.ID == plan.ReasonPinned {
+	if p.Reason.ID == catalog.StackPinned {
 		p.Reason = state.Reason{}
 	}
-	if p.IsHeld() && p.Reason.ID != ReasonStopped {
+	if p.IsHeld() && p.Reason.ID != catalog.ServiceStopped {
 		p.Reason = state.Reason{}
 		p.endWith(s.Outcome)
 	}
@@ -102,11 +101,11 @@ func OlderVerdict(s *status.StackStatus, concerns []Concern) Verdict {
 	switch {
 	case s.Sync == status.Failed:
 		p.End = EndFailed
-	case s.Sync == status.Blocked, p.Reason.ID == plan.ReasonWindow:
+	case s.Sync == status.Blocked, p.Reason.ID == catalog.StackWindow:
 		p.End = EndBlocked
-	case isBehind && p.Reason.ID == plan.ReasonPinned:
+	case isBehind && p.Reason.ID == catalog.StackPinned:
 		p.End = EndPinned
-	case isBehind && p.Reason.ID == plan.ReasonSuspended:
+	case isBehind && p.Reason.ID == catalog.StackSuspended:
 		p.End = EndSuspended
 	case !s.Undecided:
 		p.endWith(s.Outcome)
@@ -118,7 +117,7 @@ func OlderVerdict(s *status.StackStatus, concerns []Concern) Verdict {
 // It is empty while the service rolls out, and while the stack has yet to show that it answers.
 func (v Verdict) OfService(stack status.StackStatus, svc status.ServiceStatus) (Ending, state.Reason) {
 	isLeftOut := func(s status.ServiceStatus) bool {
-		return s.Reason.ID == plan.ReasonPruned || s.IsUndoneEarlier
+		return s.Reason.ID == catalog.ReasonPrune || s.IsUndoneEarlier
 	}
 	if isLeftOut(svc) { // its own failures belong to earlier revisions
 		svc = status.ServiceStatus{Name: svc.Name, Step: state.StepDone}
@@ -146,7 +145,7 @@ func (v Verdict) OfService(stack status.StackStatus, svc status.ServiceStatus) (
 }
 
 func isRollingOut(s status.ServiceStatus) bool {
-	return s.Step != state.StepDone && s.Reason.ID != ReasonStopped
+	return s.Step != state.StepDone && s.Reason.ID != catalog.ServiceStopped
 }
 
 func hasOwnFailure(s status.ServiceStatus) bool {

@@ -3,15 +3,14 @@ package verdict
 import (
 	"testing"
 
-	"github.com/gitopsd/gitopsd/reconcile/migration"
-	"github.com/gitopsd/gitopsd/reconcile/plan"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 func TestAWaitForDataEndsTheRolloutsBehindIt(t *testing.T) {
-	why := state.Reason{ID: migration.ReasonImageMovedData, Cause: state.Cause{Service: "db"}}
+	why := state.Reason{ID: catalog.DataImageMoved, Cause: state.Cause{Service: "db"}}
 	verdict := Verdict{Progress: Progress{End: EndStalled, Reason: why}}
 	stack := status.StackStatus{Services: []status.ServiceStatus{
 		{Name: "db", Step: state.StepUpdating},
@@ -25,7 +24,7 @@ func TestAWaitForDataEndsTheRolloutsBehindIt(t *testing.T) {
 }
 
 func TestAServiceThatLeftGitFailsNoRollout(t *testing.T) {
-	pruned := state.Reason{ID: plan.ReasonPruned}
+	pruned := state.Reason{ID: catalog.ReasonPrune}
 	stack := status.StackStatus{Services: []status.ServiceStatus{
 		{Name: "web", Step: state.StepDone},
 		{Name: "paused", Step: state.StepPaused, Reason: pruned},

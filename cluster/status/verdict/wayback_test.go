@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -13,7 +13,7 @@ import (
 
 // stalledWorker returns a stack whose worker crashes after an update with a checkpoint, beside two services that run.
 func stalledWorker() status.StackStatus {
-	why := state.Reason{ID: converge.ReasonExit, Message: "exited with code 1", Cause: state.Cause{Service: "worker"}}
+	why := state.Reason{ID: catalog.TaskExited, Message: "exited with code 1", Cause: state.Cause{Service: "worker"}}
 	return status.StackStatus{
 		Name: "shop", Outcome: state.Outcome{Kind: state.Stalled, Reason: why},
 		Services: []status.ServiceStatus{

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/status/explain"
-	"github.com/gitopsd/gitopsd/reconcile/rollout"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -53,11 +53,11 @@ func (c Concern) Described() Concern {
 		cause, advice := c.splitMessage()
 		c.Cause = strings.TrimSuffix(cause, " ["+c.Reason+"]")
 		c.Cause = strings.TrimPrefix(strings.TrimPrefix(c.Cause, c.Title+": "), c.Subject+": ")
-		if c.Reason == rollout.ReasonAway && advice != "" { // the other ways give up data
+		if c.Reason == catalog.TaskNodeAwaited && advice != "" { // the other ways give up data
 			advice = "bring the node back if you can; otherwise, " + advice
 		}
 		action := c.Action
-		if c.Reason == rollout.ReasonPolicy && strings.Contains(advice, "`gitopsctl explain ") { // the rule says it itself
+		if c.Reason == catalog.PolicyDenied && strings.Contains(advice, "`gitopsctl explain ") { // the rule says it itself
 			action = ""
 		}
 		c.Next = joinAdvice(advice, action, c.Next)

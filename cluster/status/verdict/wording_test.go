@@ -1,6 +1,10 @@
 package verdict
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
+)
 
 func TestSplitAdvice(t *testing.T) {
 	for _, c := range [][2]string{
@@ -32,7 +36,7 @@ func TestShortCommitsKeepsImageDigests(t *testing.T) {
 
 func TestAConcernTakesItsNextStepFromItsReason(t *testing.T) {
 	notice := Notice{}
-	notice.ID = ReasonDiskFull
+	notice.ID = catalog.NodeDiskFull
 	notice.Message = "the disk is full"
 	notice.Reason = notice.Advise("enlarge it") // no verb that the search knows
 	c := Concerns(Evidence{Notices: []Notice{notice}})[0]

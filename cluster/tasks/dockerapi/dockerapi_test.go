@@ -17,6 +17,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
 	"github.com/gitopsd/gitopsd/policy"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -194,7 +195,7 @@ func TestControlNeedsAGrant(t *testing.T) {
 	f := newFixture(t)
 	f.client.clients.Store(f.client.task, f.client)
 	f.expect("POST /containers/shop-web-1/stop", 403, "dockerAPI: control")
-	if got := f.client.notices(f.View()); len(got) != 1 || got[0].Reason.ID != ReasonRefused || got[0].Stack != "proxy" {
+	if got := f.client.notices(f.View()); len(got) != 1 || got[0].Reason.ID != catalog.DockerRefused || got[0].Stack != "proxy" {
 		t.Errorf("got the notices %+v", got)
 	}
 	f.apply(admission.DockerGrants.Set("", policy.DockerGrants{"proxy": policy.DockerControl}))

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -71,7 +72,7 @@ func TestUnservedCallIsNotedOnce(t *testing.T) {
 	noted := f.View().Index
 	f.expect("GET /images/web/history", 404, "has no")
 	got := f.client.notices(f.View())
-	if len(got) != 1 || got[0].Reason.ID != ReasonUnserved || got[0].Severity != api.SeverityInfo || f.View().Index != noted {
+	if len(got) != 1 || got[0].Reason.ID != catalog.DockerUnserved || got[0].Severity != api.SeverityInfo || f.View().Index != noted {
 		t.Fatalf("got the notices %+v, and %d more log entries", got, f.View().Index-noted)
 	}
 	if text := got[0].Reason.Message; !strings.Contains(text, "/volumes") || strings.Contains(text, "private-name") {

@@ -10,14 +10,9 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/policy"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
-
-// ReasonRefused is given for a task whose Docker API call was refused.
-const ReasonRefused = "docker.refused"
-
-// ReasonUnserved is given for a task that has made a call which the API does not have.
-const ReasonUnserved = "docker.unserved"
 
 const (
 	maxRefusals = 100 // per node
@@ -101,7 +96,7 @@ func (c *client) record(kind state.Records[[]refusal], latest refusal) {
 
 func (s *server) notices(v *state.View) []api.Notice {
 	return slices.Concat(s.lostSockets(v),
-		noticesOf(v, refusals, ReasonRefused, api.SeverityWarning), noticesOf(v, unservedCalls, ReasonUnserved, api.SeverityInfo))
+		noticesOf(v, refusals, catalog.DockerRefused, api.SeverityWarning), noticesOf(v, unservedCalls, catalog.DockerUnserved, api.SeverityInfo))
 }
 
 func noticesOf(v *state.View, kind state.Records[[]refusal], reason string, severity api.Severity) (notices []api.Notice) {

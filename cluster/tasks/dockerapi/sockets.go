@@ -16,11 +16,9 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
 	"github.com/gitopsd/gitopsd/cluster/keeper/fdstore"
 	"github.com/gitopsd/gitopsd/cluster/runtime"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
-
-// ReasonSocketLost is given for a running task whose socket has no listener.
-const ReasonSocketLost = "docker.socket-lost"
 
 const (
 	keeperTimeout = 30 * time.Second
@@ -231,7 +229,7 @@ func (s *server) lostSockets(v *state.View) (notices []api.Notice) {
 		}
 		if _, served := s.clients.Load(id); !served && s.isRunningHere(id) {
 			notices = append(notices, api.Notice{Stack: t.Value.Stack, Reason: state.Reason{
-				ID:      ReasonSocketLost,
+				ID:      catalog.DockerSocketLost,
 				Message: id + " lost its Docker API socket",
 			}.Advise("run `gitopsctl restart %s`", t.Value.Key())})
 		}

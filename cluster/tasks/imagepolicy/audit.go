@@ -12,6 +12,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
 	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/team"
 )
@@ -67,7 +68,7 @@ func (a *audit) step(ctx context.Context, v *state.View) error {
 			continue
 		}
 		if !last.refusal.IsVerdict { // the cause varies between attempts, and each new message would be notified
-			last.refusal = refuse(ReasonUnverified, image, "could not be verified")
+			last.refusal = refuse(catalog.ImageUnverified, image, "could not be verified")
 		}
 		found[state.ServiceKey(use.stack, use.service)] = last.refusal.Reason
 	}

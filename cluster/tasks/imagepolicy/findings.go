@@ -11,6 +11,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
 	"github.com/gitopsd/gitopsd/policy"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -154,7 +155,7 @@ func scansOf(v *state.View, rule *policy.ScanRule, now time.Time) (scans []api.I
 // judge applies the severity gate to a result.
 func judge(rule *policy.ScanRule, image taskrun.GatedImage, r result, now time.Time) *taskrun.Refusal {
 	if r.Error != "" {
-		return refuse(ReasonUnscanned, image, "could not be scanned: %s", r.Error)
+		return refuse(catalog.ImageUnscanned, image, "could not be scanned: %s", r.Error)
 	}
 	isSevere := func(f api.Vulnerability) bool {
 		return policy.SeverityRank(f.Severity) >= policy.SeverityRank(rule.Block)
@@ -164,9 +165,9 @@ func judge(rule *policy.ScanRule, image taskrun.GatedImage, r result, now time.T
 	})
 	switch {
 	case len(blocking) > 0:
-		return refuse(ReasonVulnerable, image, "has %s; update it, or add an exemption to images.yaml", describe(blocking))
+		return refuse(catalog.ImageVulnerable, image, "has %s; update it, or add an exemption to images.yaml", describe(blocking))
 	case r.Omitted > 0 && (len(r.Findings) == 0 || isSevere(r.Findings[len(r.Findings)-1])):
-		return refuse(ReasonVulnerable, image, "has more than %d severe vulnerabilities; update it", maxFindings)
+		return refuse(catalog.ImageVulnerable, image, "has more than %d severe vulnerabilities; update it", maxFindings)
 	}
 	return nil
 }
@@ -204,7 +205,7 @@ func announce(v *state.View, rule *policy.ScanRule, now plan.Now) (items []state
 		if len(news) > 0 {
 			item = append(item, state.Set(state.EventKey(now.Log, eventPosition+len(items)), state.Event{
 				Time: now.Wall.UTC(), Kind: api.EventSecurity, Stack: s.Stack, Service: s.Service,
-				Reason: state.Reason{ID: ReasonVulnerable, Message: "new vulnerabilities in " + key + ": " + describe(news)},
+				Reason: state.Reason{ID: catalog.ImageVulnerable, Message: "new vulnerabilities in " + key + ": " + describe(news)},
 			}))
 		}
 		items = append(items, item)

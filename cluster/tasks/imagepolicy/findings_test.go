@@ -9,6 +9,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
 	"github.com/gitopsd/gitopsd/policy"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 )
 
 // The reports are written for this test, after the scanners' formats.
@@ -47,10 +48,10 @@ func TestJudge(t *testing.T) {
 		want  string
 	}{
 		"exempt":           {"shop", result{Findings: found, Omitted: 1}, -time.Second, ""},
-		"expired":          {"shop", result{Findings: found}, 0, ReasonVulnerable},
-		"other stack":      {"blog", result{Findings: found}, -time.Second, ReasonVulnerable},
-		"omitted severe":   {"shop", result{Findings: found[:1], Omitted: 1}, -time.Second, ReasonVulnerable},
-		"failed after one": {"shop", result{Scanned: end, Error: "no database"}, 0, ReasonUnscanned},
+		"expired":          {"shop", result{Findings: found}, 0, catalog.ImageVulnerable},
+		"other stack":      {"blog", result{Findings: found}, -time.Second, catalog.ImageVulnerable},
+		"omitted severe":   {"shop", result{Findings: found[:1], Omitted: 1}, -time.Second, catalog.ImageVulnerable},
+		"failed after one": {"shop", result{Scanned: end, Error: "no database"}, 0, catalog.ImageUnscanned},
 	} {
 		got := ""
 		if refusal := judge(rule, taskrun.GatedImage{Stack: c.stack}, c.r, end.Add(c.at)); refusal != nil {

@@ -19,16 +19,8 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
 	"github.com/gitopsd/gitopsd/policy"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
-)
-
-// The reason IDs of this package.
-const (
-	ReasonUnsigned   = "image.unsigned"
-	ReasonUnverified = "image.unverified"
-	ReasonVulnerable = "image.vulnerable"
-	ReasonUnscanned  = "image.unscanned"
-	ReasonUnenforced = "policy.unenforced"
 )
 
 // Runtime gives other programs access to images. cluster/runtime/containerd implements it.
@@ -140,7 +132,7 @@ func refuse(id string, image taskrun.GatedImage, format string, args ...any) *ta
 		message = "image " + image.Ref + " " + fmt.Sprintf(format, args...)
 	}
 	return &taskrun.Refusal{
-		Reason: state.Reason{ID: id, Message: message}, IsVerdict: id == ReasonUnsigned || id == ReasonVulnerable,
+		Reason: state.Reason{ID: id, Message: message}, IsVerdict: id == catalog.ImageUnsigned || id == catalog.ImageVulnerable,
 	}
 }
 
@@ -148,7 +140,7 @@ func (g *gate) notices(v *state.View) (notices []api.Notice) {
 	rules := g.rules()
 	if !rules.IsZero() && v.Readable(g.ID) < admission.NodeRulesFormat {
 		notices = append(notices, api.Notice{
-			Reason:   state.Reason{ID: ReasonUnenforced, Message: "some nodes ignore images.yaml and runtime.yaml"},
+			Reason:   state.Reason{ID: catalog.PolicyUnenforced, Message: "some nodes ignore images.yaml and runtime.yaml"},
 			Severity: api.SeverityError, Action: "upgrade gitopsd on all nodes",
 		})
 	}
@@ -160,7 +152,7 @@ func (g *gate) notices(v *state.View) (notices []api.Notice) {
 			// The cause varies between attempts, and each new message would be notified.
 			message := fmt.Sprintf("could not scan image %s of %s/%s", s.Image, s.Stack, s.Service)
 			notices = append(notices, api.Notice{
-				Stack: s.Stack, Service: s.Service, Reason: state.Reason{ID: ReasonUnscanned, Message: message},
+				Stack: s.Stack, Service: s.Service, Reason: state.Reason{ID: catalog.ImageUnscanned, Message: message},
 				Action: "see the cause with `gitopsctl image scans " + s.Stack + "`",
 			})
 		}

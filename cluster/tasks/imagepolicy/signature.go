@@ -17,6 +17,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
 	"github.com/gitopsd/gitopsd/policy"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -37,19 +38,19 @@ var errUnsigned = errors.New("no signature")
 func (g *gate) CheckSignature(ctx context.Context, rules policy.NodeRules, image taskrun.GatedImage) *taskrun.Refusal {
 	name, err := reference.ParseNormalizedNamed(image.Ref)
 	if err != nil {
-		return refuse(ReasonUnverified, image, "could not be verified: %v", err)
+		return refuse(catalog.ImageUnverified, image, "could not be verified: %v", err)
 	}
 	rule, found := rules.SignatureRuleFor(image.Stack, name.Name())
 	switch {
 	case image.Ref == manifest.ScratchImage && !rule.Unsigned:
-		return refuse(ReasonUnsigned, image, "stands for a program without an image, which has no signature; "+
+		return refuse(catalog.ImageUnsigned, image, "stands for a program without an image, which has no signature; "+
 			"set `unsigned: allow` for %s in images.yaml", name.Name())
 	case !found:
-		return refuse(ReasonUnsigned, image, "matches no signature rule; add one for %s to images.yaml", name.Name())
+		return refuse(catalog.ImageUnsigned, image, "matches no signature rule; add one for %s to images.yaml", name.Name())
 	case rule.Unsigned:
 		return nil
 	case image.IsBuilt:
-		return refuse(ReasonUnsigned, image, "was built in the cluster and has no signature; "+
+		return refuse(catalog.ImageUnsigned, image, "was built in the cluster and has no signature; "+
 			"sign it in CI, or set `unsigned: allow` for stack %s in images.yaml", image.Stack)
 	}
 	ref := name.Name() + "@" + image.Digest
@@ -81,9 +82,9 @@ func (g *gate) CheckSignature(ctx context.Context, rules policy.NodeRules, image
 		}
 	}
 	if failure != nil {
-		return refuse(ReasonUnverified, image, "could not be verified: %v", failure)
+		return refuse(catalog.ImageUnverified, image, "could not be verified: %v", failure)
 	}
-	return refuse(ReasonUnsigned, image, "has no signature from a signer in images.yaml; sign it with `cosign sign`")
+	return refuse(catalog.ImageUnsigned, image, "has no signature from a signer in images.yaml; sign it with `cosign sign`")
 }
 
 // remember stores a success on disk, so that the digest starts while its registry is down, and drops unused ones.

@@ -7,12 +7,13 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
 	"github.com/gitopsd/gitopsd/policy"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 )
 
 func TestBuiltImageIsUnsigned(t *testing.T) {
 	rules := policy.NodeRules{Signatures: []policy.SignatureRule{{Signers: []policy.Signer{{Key: "key"}}}}}
 	refusal := new(gate).CheckSignature(t.Context(), rules, taskrun.GatedImage{Ref: "ghcr.io/acme/a:1", IsBuilt: true})
-	if refusal == nil || refusal.ID != ReasonUnsigned {
+	if refusal == nil || refusal.ID != catalog.ImageUnsigned {
 		t.Errorf("got %+v", refusal)
 	}
 }

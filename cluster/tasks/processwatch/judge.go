@@ -15,6 +15,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/cluster/tasks/processwatch/execs"
 	"github.com/gitopsd/gitopsd/policy"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -206,7 +207,7 @@ func (a *agent) report(ctx context.Context, c *container, e execs.Event, origin 
 		return
 	}
 	a.reported[key] = time.Now()
-	reason := state.Reason{ID: ReasonUnlisted}
+	reason := state.Reason{ID: catalog.ProcessUnlisted}
 	if origin == runtime.OriginOperator {
 		reason.ID = ReasonExec
 	}

@@ -19,16 +19,13 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
 	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/policy"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
 // The reason IDs of this package.
 const (
-	ReasonUnlisted  = "process.unlisted"
-	ReasonExec      = "process.exec"
-	ReasonLost      = "process.events-lost"
-	ReasonUnwatched = "process.unwatched"
-	ReasonNoService = "process.no-service"
+	ReasonExec = "process.exec"
 )
 
 const (
@@ -126,10 +123,10 @@ func notices(v *state.View, now time.Time) (out []api.Notice) {
 		case node.Value.Gone != nil:
 			continue
 		case s.Error != "":
-			n.ID, n.Message = ReasonUnwatched, fmt.Sprintf("node %s does not apply runtime rules: %.300s", n.Node, s.Error)
+			n.ID, n.Message = catalog.ProcessUnwatched, fmt.Sprintf("node %s does not apply runtime rules: %.300s", n.Node, s.Error)
 			n.Severity, n.Action = api.SeverityError, "use Linux 5.11 or newer with BTF there"
 		case now.Sub(s.LostAt) < lostNotice:
-			n.ID, n.Message = ReasonLost, fmt.Sprintf("node %s has lost %d events about started programs", n.Node, s.Lost)
+			n.ID, n.Message = catalog.ProcessEventsLost, fmt.Sprintf("node %s has lost %d events about started programs", n.Node, s.Lost)
 		default:
 			continue
 		}
@@ -137,7 +134,7 @@ func notices(v *state.View, now time.Time) (out []api.Notice) {
 	}
 	for _, key := range slices.Sorted(maps.Keys(rules)) {
 		n := api.Notice{Action: "correct or remove the rule"}
-		n.ID, n.Message = ReasonNoService, "runtime.yaml has a rule for "+key
+		n.ID, n.Message = catalog.ProcessNoService, "runtime.yaml has a rule for "+key
 		switch stack := path.Dir(key); {
 		case v.Stacks.Ref(stack) == nil: // a rule may precede its stack
 			n.Severity, n.Message = api.SeverityInfo, n.Message+", but there is no such stack"

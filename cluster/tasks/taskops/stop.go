@@ -12,6 +12,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/cluster/data/workflow"
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -44,7 +45,7 @@ func servicesOf(v *state.View, op api.Operation) ([]string, error) {
 
 // checkEditable refuses to add or remove one service of an unreadable hold, because the others are unknown.
 func checkEditable(op api.Operation, hold state.Hold) error {
-	if op.Service == "" || hold.Reason.ID != state.ReasonUnreadable {
+	if op.Service == "" || hold.Reason.ID != catalog.RecordUnreadable {
 		return nil
 	}
 	return api.Conflictf("%s is %s; stop or start the whole stack first", op.Stack, hold.Reason.Message)
@@ -88,7 +89,7 @@ func start(ctx context.Context, r feature.Request, _ struct{}) (api.Result, erro
 	if r.Service == "" {
 		for other, hold := range state.Holds.Below(v, r.Stack+"/") {
 			// An owner that still needs an unreadable hold rewrites it, so nothing else would release this one.
-			isOrphan := hold.Value.Reason.ID == state.ReasonUnreadable && !strings.HasPrefix(other, DockerHoldPrefix(r.Stack))
+			isOrphan := hold.Value.Reason.ID == catalog.RecordUnreadable && !strings.HasPrefix(other, DockerHoldPrefix(r.Stack))
 			if isOrphan && other != name && !r.Force && workflow.Operations.HasUnreadable(v) {
 				return api.Result{}, api.Conflictf("%s may be stopped for a volume operation whose record cannot be read, "+
 					"so its data may be half restored; upgrade all nodes to the same version, or check the data and run "+

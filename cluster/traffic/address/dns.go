@@ -16,6 +16,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/cluster/traffic/certs"
 	"github.com/gitopsd/gitopsd/cluster/traffic/routing"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/routes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -208,7 +209,7 @@ func (p *publisher) publishAll(ctx context.Context, goal dnsGoal) (next time.Dur
 		}
 		if err != nil {
 			failures++
-			status.Problem = state.Reason{ID: ReasonDNSFailed, Message: messageOf(err)}
+			status.Problem = state.Reason{ID: catalog.DNSRecordFailed, Message: messageOf(err)}
 			if isTimeout(err) { // each further host would wait as long
 				zones[name] = failedZone{err}
 			}
@@ -256,7 +257,7 @@ func publishHost(
 	var wanted []netip.Addr
 	if goal.Hosts[host] {
 		if wanted = goal.Targets; len(wanted) == 0 {
-			status.Problem = state.Reason{ID: ReasonDNSNoTarget, Message: "no target is ready, so the records stay as they are"}
+			status.Problem = state.Reason{ID: catalog.DNSRecordNoTarget, Message: "no target is ready, so the records stay as they are"}
 			return nil
 		}
 	}
@@ -270,7 +271,7 @@ func publishHost(
 	ours := without(found.Addrs, foreign)
 	var problem state.Reason
 	if goal.Hosts[host] && (found.IsAlias || len(foreign) > 0) {
-		problem = state.Reason{ID: ReasonDNSConflict, Message: "the name has records that gitopsd did not create"}
+		problem = state.Reason{ID: catalog.DNSRecordConflict, Message: "the name has records that gitopsd did not create"}
 		if len(ours) == 0 { // the name is somebody else's
 			wanted = nil
 		}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/traffic/certs"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 )
 
 // memoryZone holds one host. With err, an update is applied and its response is lost.
@@ -46,9 +47,9 @@ func TestOwnershipOfRecords(t *testing.T) {
 	pass(true, []netip.Addr{a}, "", a)
 	zone.err = nil
 	pass(true, []netip.Addr{b}, "", b)
-	pass(true, nil, ReasonDNSNoTarget, b)
+	pass(true, nil, catalog.DNSRecordNoTarget, b)
 	zone.addrs = append(zone.addrs, c) // a user adds the address that becomes a target next
-	pass(true, []netip.Addr{a, c}, ReasonDNSConflict, a, c)
+	pass(true, []netip.Addr{a, c}, catalog.DNSRecordConflict, a, c)
 	pass(false, nil, "", c)
-	pass(true, []netip.Addr{a, c}, ReasonDNSConflict, c)
+	pass(true, []netip.Addr{a, c}, catalog.DNSRecordConflict, c)
 }

@@ -5,19 +5,13 @@ import (
 	"fmt"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
 // The reason IDs of this feature.
 const (
-	ReasonMoved       = "address.moved"
-	ReasonUnheld      = "address.unheld"
-	ReasonConflict    = "address.conflict"
-	ReasonNoStandby   = "address.no-standby" // no node could succeed the holder; unrelated to standby copies
-	ReasonHealthPort  = "address.health-port"
-	ReasonDNSFailed   = "dns-record.failed"
-	ReasonDNSConflict = "dns-record.conflict"
-	ReasonDNSNoTarget = "dns-record.no-target"
+	ReasonMoved = "address.moved"
 )
 
 func (s *service) show(ctx context.Context, _ api.Reader, _ struct{}) (api.AddressStatus, error) {
@@ -82,14 +76,14 @@ func leaseNotices(v *state.View, l lease) []api.Notice {
 	}
 	switch {
 	case holder.Conflict != "":
-		return []api.Notice{newNotice(api.SeverityError, ReasonConflict,
+		return []api.Notice{newNotice(api.SeverityError, catalog.AddressConflict,
 			"another machine (%s) answers for floating address %s", holder.Conflict, l.Address)}
 	case l.successor(nodes) != "" || isAwaitingReport:
 	case holder.rank == unusable:
-		return []api.Notice{newNotice(api.SeverityCritical, ReasonUnheld,
+		return []api.Notice{newNotice(api.SeverityCritical, catalog.AddressUnheld,
 			"no node can hold floating address %s: %s", l.Address, cause)}
 	case len(nodes) > 1 && !l.Taken.IsZero():
-		return []api.Notice{newNotice(api.SeverityWarning, ReasonNoStandby,
+		return []api.Notice{newNotice(api.SeverityWarning, catalog.AddressNoStandby,
 			"no node can take floating address %s over from %s: %s", l.Address, v.NodeName(l.Holder), cause)}
 	}
 	return nil
@@ -116,7 +110,7 @@ func notices(v *state.View) (all []api.Notice) {
 	}
 	for id, e := range v.Nodes.All() {
 		if fault, ok := healthFaults.OnNode(id).Get(v, singleton); ok && e.Value.Gone == nil {
-			notice := newNotice(api.SeverityError, ReasonHealthPort, "the health endpoint of %s is down: %s",
+			notice := newNotice(api.SeverityError, catalog.AddressHealthPort, "the health endpoint of %s is down: %s",
 				e.Value.Name, fault.Value)
 			notice.Node = e.Value.Name
 			all = append(all, notice)

@@ -7,7 +7,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/data/standby/plan"
 	"github.com/gitopsd/gitopsd/cluster/traffic/address"
-	stackplan "github.com/gitopsd/gitopsd/reconcile/plan"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/volumes"
 )
@@ -84,7 +84,7 @@ func isCounted(n *state.Node) bool {
 // or that the quota of its stack holds back.
 func unplacedServices(v *state.View) (list []api.HookUnplaced) {
 	for key, e := range v.Services.All() {
-		lacksRoom := e.Value.Reason.ID == stackplan.ReasonNoPlace && e.Value.Reason.Cause.Code != state.CauseQuota
+		lacksRoom := e.Value.Reason.ID == catalog.TaskUnplaced && e.Value.Reason.Cause.Code != state.CauseQuota
 		if spec := v.Specs.Ref(e.Value.Target); lacksRoom && spec != nil && !spec.Value.Service.IsGlobal() {
 			list = append(list, api.HookUnplaced{Service: key, Reason: e.Value.Reason.Message})
 		}

@@ -6,15 +6,15 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/reconcile/plan"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 func TestCapacity(t *testing.T) {
 	worker := state.Node{Role: state.RoleWorker}
-	unplaced := state.Set("shop/web", state.Service{Target: "spec", Reason: state.Reason{ID: plan.ReasonNoPlace}})
-	overQuota := state.Reason{ID: plan.ReasonNoPlace, Cause: state.Cause{Code: state.CauseQuota}}
+	unplaced := state.Set("shop/web", state.Service{Target: "spec", Reason: state.Reason{ID: catalog.TaskUnplaced}})
+	overQuota := state.Reason{ID: catalog.TaskUnplaced, Cause: state.Cause{Code: state.CauseQuota}}
 	for name, c := range map[string]struct {
 		min, max int
 		change   state.Change

@@ -20,14 +20,9 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/cluster/observe/notify"
 	"github.com/gitopsd/gitopsd/cluster/traffic/address"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
-)
-
-// The reason IDs of this feature.
-const (
-	ReasonFailed   = "cluster-hook.failed"
-	ReasonMaxNodes = "cluster-hook.max-nodes"
 )
 
 const (
@@ -260,7 +255,7 @@ func (s service) notices(v *state.View) (all []api.Notice) {
 	if last.Value.Error != "" {
 		failure := api.Notice{
 			Severity: api.SeverityError, Action: "run `gitopsctl hook show`",
-			Reason: state.Reason{ID: ReasonFailed, Message: "the hook is failing: " + last.Value.Error},
+			Reason: state.Reason{ID: catalog.ClusterHookFailed, Message: "the hook is failing: " + last.Value.Error},
 		}
 		if command, err := s.commandLine(hook.Value); err == nil && !hook.Value.Command {
 			failure.AdminAction = fmt.Sprintf("%s; to renew its credentials, run `%s` and enter its URL", failure.Action, command)
@@ -270,7 +265,7 @@ func (s service) notices(v *state.View) (all []api.Notice) {
 	if c := last.Value.Message.Capacity; c != nil && len(c.Unplaced) > 0 && c.Nodes >= hook.Value.MaxNodes {
 		message := fmt.Sprintf("a task of %s fits nowhere, and the hook may not ask for more than %d nodes",
 			c.Unplaced[0].Service, hook.Value.MaxNodes)
-		all = append(all, api.Notice{Reason: state.Reason{ID: ReasonMaxNodes, Message: message}})
+		all = append(all, api.Notice{Reason: state.Reason{ID: catalog.ClusterHookMaxNodes, Message: message}})
 	}
 	return all
 }

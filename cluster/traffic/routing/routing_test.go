@@ -16,6 +16,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/network/ingress"
 	"github.com/gitopsd/gitopsd/cluster/store/seal"
 	"github.com/gitopsd/gitopsd/cluster/traffic/certs"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/gc"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
@@ -142,32 +143,32 @@ func TestInternalCertificateLifecycle(t *testing.T) {
 func TestInvalidCertificateKeepsThePreviousOne(t *testing.T) {
 	own := manifest.RouteTLS{Mode: manifest.TLSCustom, Certificate: "pem", Key: "pem"}
 	w := newWorld(t, withRoutes(manifest.Route{Host: "a.test", TLS: own}))
-	w.settle(ReasonCertificate)
+	w.settle(catalog.CertificateFailed)
 	ca := must(certs.NewCA(w.now))
 	valid, expired := must(certs.Issue(ca, "a.test", w.now)), must(certs.Issue(ca, "a.test", w.now.Add(-99*day)))
 	for _, invalid := range []string{"junk", must(certs.Issue(ca, "b.test", w.now)), expired} {
 		w.setSecret("pem", valid)
 		w.settle("")
-		if w.setSecret("pem", invalid); w.settle(ReasonCertificate).Certificates["a.test"] != valid {
+		if w.setSecret("pem", invalid); w.settle(catalog.CertificateFailed).Certificates["a.test"] != valid {
 			t.Error("an invalid certificate replaced the valid one")
 		}
 	}
 	index := w.View().Index
-	if w.settle(ReasonCertificate); w.View().Index != index {
+	if w.settle(catalog.CertificateFailed); w.View().Index != index {
 		t.Error("a failure was retried without delay")
 	}
 	w.setSecret("pem", valid)
 	w.now = w.now.Add(80 * day)
-	w.settle(ReasonExpiring)
+	w.settle(catalog.CertificateExpiring)
 }
 
 func TestInvalidUsersAdmitNobody(t *testing.T) {
 	w := newWorld(t, withRoutes(manifest.Route{Host: "a.test", BasicAuth: "users"}))
-	w.settle(ReasonAuth)
+	w.settle(catalog.RouteAuth)
 	if w.setSecret("users", "u:$2y$05$"+strings.Repeat("a", 53)); len(w.settle("").Routes[0].Users) != 1 {
 		t.Error("the user is missing")
 	}
-	if w.setSecret("users", "u:plain"); len(w.settle(ReasonAuth).Routes[0].Users) != 0 {
+	if w.setSecret("users", "u:plain"); len(w.settle(catalog.RouteAuth).Routes[0].Users) != 0 {
 		t.Error("the previous password still works")
 	}
 }
@@ -239,22 +240,22 @@ func TestCertificateSeverities(t *testing.T) {
 		}
 	}
 	expect(api.ReasonRoutePending, api.SeverityInfo)
-	w.settle(ReasonCertificate)
-	expect(ReasonCertificate, api.SeverityCritical)
+	w.settle(catalog.CertificateFailed)
+	expect(catalog.CertificateFailed, api.SeverityCritical)
 	w.setSecret("pem", must(certs.Issue(must(certs.NewCA(w.now)), "a.test", w.now)))
 	w.settle("")
 	w.setSecret("pem", "junk")
-	w.settle(ReasonCertificate)
-	expect(ReasonCertificate, api.SeverityWarning)
+	w.settle(catalog.CertificateFailed)
+	expect(catalog.CertificateFailed, api.SeverityWarning)
 	w.now = w.now.Add(99 * day)
-	expect(ReasonCertificate, api.SeverityCritical)
+	expect(catalog.CertificateFailed, api.SeverityCritical)
 }
 
 func TestRouteToAClosedPort(t *testing.T) {
 	spec := withRoutes(manifest.Route{Host: "a.test", Port: 80, TLS: manifest.RouteTLS{Mode: manifest.TLSOff}})
 	spec.NetworkMode = "host"
 	w := newWorld(t, spec)
-	if all, notices := w.issuer.describeRoutes(w.View()); len(notices) > 0 || all[0].Problems[0].ID != ReasonNoTasks {
+	if all, notices := w.issuer.describeRoutes(w.View()); len(notices) > 0 || all[0].Problems[0].ID != catalog.RouteNoTasks {
 		t.Errorf("without tasks: %+v, %+v", all, notices)
 	}
 	task := state.Task{ID: "shop/web.1.1", Stack: "shop", Service: "web", Node: "n1", Spec: "new", Desired: state.DesiredRun}

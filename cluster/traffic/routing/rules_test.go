@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/traffic/certs"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/routes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -34,7 +35,7 @@ func TestAccessRulesComeFromTheRoutesSource(t *testing.T) {
 	w.set(state.Set("shop", state.Stack{Name: "shop", Source: "home"}))
 	define("foreign", "other", "0.0.0.0/0")
 	define("preview", "home#1", "0.0.0.0/0")
-	expect(ReasonAuth, 0)
+	expect(catalog.RouteAuth, 0)
 	define("rules", "home", "192.0.2.0/24")
 	expect("", 1)
 	define("more", "home", "192.0.2.1/32")

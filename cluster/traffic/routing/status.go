@@ -10,20 +10,11 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/internal/clip"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/routes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
-)
-
-// Reasons of a route's problems, in addition to those of package routes.
-const (
-	ReasonProxy       = "route.proxy"
-	ReasonAuth        = "route.auth"
-	ReasonUnreachable = "route.unreachable"
-	ReasonNoTasks     = state.ReasonNoTasks
-	ReasonCertificate = "certificate.failed"
-	ReasonExpiring    = "certificate.expiring"
 )
 
 const maxNotices = 3 // per stack, reason and severity
@@ -123,21 +114,21 @@ func (d *describer) addReason(info *api.RouteInfo, severity api.Severity, why st
 
 func (d *describer) checkRoute(info *api.RouteInfo, r routes.Route) {
 	if r.HasConflict() {
-		d.addProblem(info, api.SeverityWarning, routes.ReasonConflict,
+		d.addProblem(info, api.SeverityWarning, catalog.RouteConflict,
 			"%s has the same route and receives its requests", r.ShadowedBy)
 	}
 	if r.Internal && len(r.Service.VIPs) == 0 {
-		d.addReason(info, api.SeverityWarning, reasonf(ReasonProxy, "the service has no virtual IP").
+		d.addReason(info, api.SeverityWarning, reasonf(catalog.RouteProxy, "the service has no virtual IP").
 			Advise("run `gitopsctl network enable %s`", r.Stack))
 	}
 	rules, undefined := r.Rules()
 	for _, name := range undefined {
-		d.addReason(info, api.SeverityCritical, reasonf(ReasonAuth, "it rejects all clients, because no deployed stack of its source "+
+		d.addReason(info, api.SeverityCritical, reasonf(catalog.RouteAuth, "it rejects all clients, because no deployed stack of its source "+
 			"defines the access rule %s", name).Advise("add it under the top-level x-gitops: accessRules"))
 	}
 	for i := range rules {
 		if users, _ := userLists.Get(d.view, rules[i].BasicAuth); users.Value.Error != "" {
-			d.addProblem(info, api.SeverityCritical, ReasonAuth, "%s", users.Value.Error)
+			d.addProblem(info, api.SeverityCritical, catalog.RouteAuth, "%s", users.Value.Error)
 		}
 	}
 	for _, helper := range r.AllHelpers(endpoints.Observer{}) {
@@ -146,9 +137,9 @@ func (d *describer) checkRoute(info *api.RouteInfo, r routes.Route) {
 			portOf := func(endpoints.Task) uint16 { return helper.Port }
 			d.checkPorts(info, endpoints.Ready(helper.Service.Tasks), portOf, helper.Key+".port")
 		case helper.Key == routes.ForwardAuthKey:
-			d.addProblem(info, api.SeverityCritical, ReasonAuth, "service %s is not deployed on a shared network", helper.Name)
+			d.addProblem(info, api.SeverityCritical, catalog.RouteAuth, "service %s is not deployed on a shared network", helper.Name)
 		default:
-			d.addProblem(info, api.SeverityWarning, ReasonProxy,
+			d.addProblem(info, api.SeverityWarning, catalog.RouteProxy,
 				"service %s, which has its error pages, is not deployed on a shared network", helper.Name)
 		}
 	}
@@ -157,10 +148,10 @@ func (d *describer) checkRoute(info *api.RouteInfo, r routes.Route) {
 func (d *describer) checkTasks(info *api.RouteInfo, r routes.Route, ready []endpoints.Task) {
 	needsTasks := !info.Asleep && r.Redirect.To == ""
 	if len(ready) == 0 && needsTasks { // the service has a concern of its own, unless it is starting or was stopped
-		d.addReason(info, "", reasonf(ReasonNoTasks, "no task is ready").Advise("see `gitopsctl status %s`", r.Stack))
+		d.addReason(info, "", reasonf(catalog.RouteNoTasks, "no task is ready").Advise("see `gitopsctl status %s`", r.Stack))
 	}
 	if slices.ContainsFunc(ready, func(t endpoints.Task) bool { return routes.HasRepeatedAddress(d.view, t) }) {
-		d.addReason(info, api.SeverityError, reasonf(routes.ReasonConflict,
+		d.addReason(info, api.SeverityError, reasonf(catalog.RouteConflict,
 			"only the task's own node can reach it, because another node repeats the addresses of its network").
 			Advise("give the network its own name and subnet, or publish a port instead"))
 	}
@@ -189,7 +180,7 @@ func (d *describer) checkPorts(
 		severity = api.SeverityCritical
 	}
 	if len(lasting) > 0 {
-		d.addReason(info, severity, reasonf(ReasonUnreachable, "%s", lasting[0]).
+		d.addReason(info, severity, reasonf(catalog.RouteUnreachable, "%s", lasting[0]).
 			Advise("correct %s, or make the program listen there", setting))
 	} else if len(pending) > 0 {
 		d.addProblem(info, api.SeverityInfo, api.ReasonRoutePending, "%s yet", pending[0])
@@ -209,17 +200,17 @@ func lacksServingNode(v *state.View) bool {
 
 func (d *describer) checkProxies(info *api.RouteInfo, r routes.Route) {
 	if d.lacksNode && !r.Internal {
-		d.addReason(info, api.SeverityCritical, reasonf(routes.ReasonPort, "listed stacks publish its ports on every live node").
+		d.addReason(info, api.SeverityCritical, reasonf(catalog.RoutePort, "listed stacks publish its ports on every live node").
 			Advise("bring back a node without them, or move the ingress with `gitopsctl ingress set`"))
 	}
 	for _, node := range state.Keys(d.proxies) {
 		status := d.proxies[node]
 		if status.Error != "" {
-			d.addProblem(info, api.SeverityError, ReasonProxy, "the proxy on node %s failed: %s", node, clip.Bytes(status.Error, maxMessage))
+			d.addProblem(info, api.SeverityError, catalog.RouteProxy, "the proxy on node %s failed: %s", node, clip.Bytes(status.Error, maxMessage))
 		}
 		for _, port := range d.settings.Ports(r.Route) {
 			if cause := status.Unbound[publicAddr(port)]; cause != "" {
-				why := reasonf(routes.ReasonPort, "node %s cannot open port %d (%s)", node, port, clip.Bytes(cause, maxMessage))
+				why := reasonf(catalog.RoutePort, "node %s cannot open port %d (%s)", node, port, clip.Bytes(cause, maxMessage))
 				d.addReason(info, api.SeverityError, why.Advise("stop the program that uses it"))
 			}
 		}
@@ -242,12 +233,12 @@ func (d *describer) checkCertificate(info *api.RouteInfo) {
 	}
 	info.Expires = c.NotAfter
 	if c.Error != "" {
-		d.addProblem(info, severity, ReasonCertificate, "failed to obtain the certificate: %s", c.Error)
+		d.addProblem(info, severity, catalog.CertificateFailed, "failed to obtain the certificate: %s", c.Error)
 	} else if c.NotAfter.IsZero() {
 		d.addProblem(info, api.SeverityInfo, api.ReasonRoutePending, "the certificate is not issued yet")
 	}
 	if !c.NotAfter.IsZero() && state.IsCertificateExpiring(c.NotBefore, c.NotAfter, d.now) {
-		d.addProblem(info, severity, ReasonExpiring, "the certificate is not valid after %s",
+		d.addProblem(info, severity, catalog.CertificateExpiring, "the certificate is not valid after %s",
 			c.NotAfter.UTC().Format(time.RFC3339))
 	}
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/reconcile/builds"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -18,7 +19,7 @@ func (j *Job) builtImage(ctx context.Context, c *manifest.Container) (runtime.Im
 	if digest := build.Value.Digest; digest != "" {
 		img, err = j.cfg.Images.Local(ctx, c.Image+"@"+digest, c.Platform)
 		if errors.Is(err, runtime.ErrNotFound) && j.cfg.Peers != nil {
-			runtime.BeginCall(ctx, ReasonPulling, "copying image %s from another node", c.Image)
+			runtime.BeginCall(ctx, catalog.ImagePulling, "copying image %s from another node", c.Image)
 			img, err = j.cfg.Peers.Fetch(ctx, c.Image, digest, c.Platform)
 		}
 	}
@@ -26,9 +27,9 @@ func (j *Job) builtImage(ctx context.Context, c *manifest.Container) (runtime.Im
 	case !errors.Is(err, runtime.ErrNotFound):
 		return img, err
 	case build.Value.Phase == builds.BuildFailed:
-		return img, &reasonError{builds.ReasonBuildFailed, false, fmt.Errorf(
+		return img, &reasonError{catalog.BuildFailed, false, fmt.Errorf(
 			"no reachable node has it, and building it again failed: %s", build.Value.Error)}
 	}
-	return img, &reasonError{builds.ReasonBuildMissing, false, errors.New(
+	return img, &reasonError{catalog.BuildMissing, false, errors.New(
 		"no reachable node has it; waiting for a new build (see `gitopsctl build ls`)")}
 }

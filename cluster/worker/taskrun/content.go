@@ -15,6 +15,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/internal/durable"
 	"github.com/gitopsd/gitopsd/cluster/runtime"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -45,7 +46,7 @@ type StackContent interface {
 }
 
 func (j *Job) fetchContent(ctx context.Context, m manifest.Mount) (string, error) {
-	runtime.BeginCall(ctx, ReasonPreparing, "fetching repository files for %s", m.Target)
+	runtime.BeginCall(ctx, catalog.TaskPreparing, "fetching repository files for %s", m.Target)
 	if content, ok := j.cfg.Content.(StackContent); ok {
 		return content.MaterialiseFor(ctx, j.Task.Stack, m.Digest, m.Dir, m.Mode&0o111 != 0)
 	}

@@ -16,7 +16,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/network"
 	"github.com/gitopsd/gitopsd/cluster/network/reach"
 	"github.com/gitopsd/gitopsd/cluster/runtime"
-	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -31,7 +31,7 @@ func (j *Job) Create(ctx context.Context) (out Result) {
 		gateways = append(gateways, n.Gateway)
 	}
 	if taken := network.PortsTaken(ctx, j.Ports, gateways); len(taken) > 0 {
-		out.Err = &reasonError{ReasonPortTaken, true, errors.New(taken[0].Describe())}
+		out.Err = &reasonError{catalog.PortTaken, true, errors.New(taken[0].Describe())}
 		return out
 	}
 	ns, err := j.AttachNetworks(ctx)
@@ -88,7 +88,7 @@ func (j *Job) createContainers(ctx context.Context, ns string, containers []*man
 		}
 		var profile string
 		if digest := c.SeccompDigest(); digest != "" {
-			runtime.BeginCall(ctx, ReasonPreparing, "fetching the seccomp profile of %s", c.Name)
+			runtime.BeginCall(ctx, catalog.TaskPreparing, "fetching the seccomp profile of %s", c.Name)
 			if profile, err = j.cfg.Content.Materialise(ctx, digest, false, false); err != nil {
 				out.Err = fmt.Errorf("seccomp profile of %s: %w", c.Name, err)
 				return out
@@ -120,7 +120,7 @@ func (j *Job) createContainers(ctx context.Context, ns string, containers []*man
 		}
 		spec.Stack = j.shimGroup(c, img, mounts)
 		spec.Service = t.Key()
-		runtime.BeginCall(ctx, ReasonPreparing, "creating container %s%s", c.Name, describeDevices(mounts))
+		runtime.BeginCall(ctx, catalog.TaskPreparing, "creating container %s%s", c.Name, describeDevices(mounts))
 		err = j.createContainer(ctx, spec)
 		if errors.Is(err, runtime.ErrNotFound) { // an operator or disk pressure removed the image
 			if img, err = j.EnsureImage(ctx, c); err == nil {
@@ -219,7 +219,7 @@ func (j *Job) start(ctx context.Context) error {
 	}
 	if j.Task.Spec.Exclusive {
 		if err := j.guardContainers(ctx); err != nil {
-			return &reasonError{converge.ReasonLease, false, fmt.Errorf("acquire exclusive lease: %w", err)}
+			return &reasonError{catalog.TaskLease, false, fmt.Errorf("acquire exclusive lease: %w", err)}
 		}
 	}
 	if err := j.settleWorkCopies(ctx, true); err != nil {
@@ -257,7 +257,7 @@ func (j *Job) updateLimits(ctx context.Context) error {
 func checkNonRoot(c *manifest.Container, img runtime.Image) error {
 	user, _, _ := strings.Cut(cmp.Or(c.User, img.Config.User, "0"), ":")
 	if uid, err := strconv.Atoi(user); c.NonRoot && (err != nil || uid == 0) {
-		return &reasonError{ReasonCreate, true, fmt.Errorf(
+		return &reasonError{catalog.TaskCreate, true, fmt.Errorf(
 			"container %s has runAsNonRoot, but its user is %q; set runAsUser to a number other than 0", c.Name, user)}
 	}
 	return nil

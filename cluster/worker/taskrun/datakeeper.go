@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/runtime"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -35,7 +36,7 @@ func (j *Job) checkData() error {
 		return nil
 	}
 	if err := j.DataCheck(j.cfg.Log.View(), j.Task.Task, &j.Task.Spec, &j.Stack); err != nil {
-		return &reasonError{ReasonDataMissing, false, err}
+		return &reasonError{catalog.VolumeDataMissing, false, err}
 	}
 	return nil
 }
@@ -82,7 +83,7 @@ func (j *Job) hasRun() bool {
 // prepareData passes on the result of a pull or creation.
 func (j *Job) prepareData(ctx context.Context, out Result) Result {
 	if j.DataKeeper != nil && out.Err == nil && !j.hasRun() {
-		runtime.BeginCall(ctx, ReasonPreparing, "copying its data for a checkpoint")
+		runtime.BeginCall(ctx, catalog.TaskPreparing, "copying its data for a checkpoint")
 		j.DataKeeper.Prepare(ctx, j.Task.Task, j.imageDigests(out.Images))
 	}
 	return out

@@ -6,6 +6,7 @@ import (
 	"syscall"
 
 	"github.com/gitopsd/gitopsd/cluster/runtime"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -14,21 +15,7 @@ var errNoSpace = syscall.ENOSPC
 
 // The reasons of failed actions.
 const (
-	ReasonImageMissing = state.ReasonImageMissing
-	ReasonImageDenied  = state.ReasonImageDenied
-	ReasonRegistry     = state.ReasonRegistry
-	ReasonImage        = "image.failed"
-	ReasonProcessLimit = "task.process-limit"
-	ReasonPortTaken    = "port.taken"
-	ReasonCreate       = "task.create"
-	ReasonStart        = "task.start"
-	ReasonStop         = "task.stop"
-	ReasonDisk         = "disk.full"
-	ReasonVolume       = "volume.missing"
-	ReasonDataMissing  = state.ReasonDataMissing
-	ReasonLink         = "volume.link"
-	ReasonPrivate      = "volume.private"
-	ReasonUndrained    = "task.undrained"
+	ReasonUndrained = "task.undrained"
 )
 
 // reasonError is an error with a reason ID.
@@ -50,33 +37,27 @@ func Classify(v converge.Verb, err error) converge.Trouble {
 	var reasoned *reasonError
 	switch {
 	case errors.Is(err, runtime.ErrSurvivedKill):
-		t.Reason = state.Reason{ID: ReasonStop, Message: runtime.ErrSurvivedKill.Error()}.
+		t.Reason = state.Reason{ID: catalog.TaskStop, Message: runtime.ErrSurvivedKill.Error()}.
 			Advise("find the process in state D on that node, and repair the disk or mount that it waits for")
 		t.Reason.Cause.Code = state.CauseSurvivedKill
 	case errors.As(err, &reasoned):
 		t.Reason.ID, t.Fault = reasoned.id, reasoned.fault
 	case errors.Is(err, errNoSpace):
-		t.Reason.ID = ReasonDisk
+		t.Reason.ID = catalog.DiskFull
 	case errors.Is(err, runtime.ErrImageMissing) || v == converge.Pull && errors.Is(err, runtime.ErrNotFound):
-		t.Reason.ID, t.Fault = ReasonImageMissing, true
+		t.Reason.ID, t.Fault = catalog.ImageMissing, true
 	case errors.Is(err, runtime.ErrImageDenied):
-		t.Reason.ID, t.Fault = ReasonImageDenied, true
+		t.Reason.ID, t.Fault = catalog.ImageDenied, true
 	case v == converge.Pull && errors.Is(err, runtime.ErrUnavailable):
-		t.Reason.ID = ReasonRegistry
+		t.Reason.ID = catalog.ImageRegistry
 	case v == converge.Pull:
-		t.Reason.ID, t.Fault = ReasonImage, t.Permanent
+		t.Reason.ID, t.Fault = catalog.ImageFailed, t.Permanent
 	case v == converge.Start:
-		t.Reason.ID, t.Fault = ReasonStart, answered
+		t.Reason.ID, t.Fault = catalog.TaskStart, answered
 	case v == converge.Remove || v == converge.Kill || v == converge.Stop:
-		t.Reason.ID = ReasonStop
+		t.Reason.ID = catalog.TaskStop
 	default:
-		t.Reason.ID, t.Fault = ReasonCreate, answered
+		t.Reason.ID, t.Fault = catalog.TaskCreate, answered
 	}
 	return t
 }
-
-// Reasons that name the call that a task is waiting for. They are progress, not failures.
-const (
-	ReasonPulling   = state.ReasonPulling
-	ReasonPreparing = "task.preparing"
-)

@@ -12,7 +12,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/runtime"
-	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 	"github.com/gitopsd/gitopsd/sync/manifest/filetemplate"
 )
@@ -45,7 +45,7 @@ func (j *Job) renderTemplates(c, own *manifest.Container) (texts []string, env m
 				err = filetemplate.ReadEnv(t, text, set)
 			}
 			if err != nil {
-				return nil, nil, &reasonError{converge.ReasonTemplate, true, fmt.Errorf("template %s: %w", t.Target, err)}
+				return nil, nil, &reasonError{catalog.TemplateFailed, true, fmt.Errorf("template %s: %w", t.Target, err)}
 			}
 			for name, value := range set {
 				env[name], data.Env[name] = reveal(value), reveal(value)

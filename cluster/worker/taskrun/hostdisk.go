@@ -13,6 +13,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/internal/fileinfo"
 	"github.com/gitopsd/gitopsd/cluster/runtime"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -25,7 +26,7 @@ func (j *Job) AwaitDisk(path, real string) error {
 	isUnmounted := len(was) > len(now) && strings.HasPrefix(real+"/", was+"/")
 	switch {
 	case isUnmounted && !hasFileNewerThan(real, record):
-		return &reasonError{ReasonVolume, false, fmt.Errorf("host path %s was on the file system at %s, which is not "+
+		return &reasonError{catalog.VolumeMissing, false, fmt.Errorf("host path %s was on the file system at %s, which is not "+
 			"mounted; mount it, or put a new file into %[1]s to continue without it", path, was)}
 	case now == "/":
 		_ = os.Remove(record) // it only makes a task wait
@@ -66,7 +67,7 @@ func (j *Job) awaitHostPaths(ctx context.Context) error {
 			if m.Kind != manifest.MountBind {
 				continue
 			}
-			runtime.BeginCall(ctx, ReasonPreparing, "waiting for the file system of host path %s to respond", m.Source)
+			runtime.BeginCall(ctx, catalog.TaskPreparing, "waiting for the file system of host path %s to respond", m.Source)
 			responded := make(chan struct{})
 			go func() {
 				_, _ = os.Stat(m.Source) // an error is a response too

@@ -8,6 +8,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/disk/hostpath"
 	"github.com/gitopsd/gitopsd/cluster/disk/volumeid"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -28,7 +29,7 @@ func (j *Job) AwaitReadOnlyPath(m manifest.Mount, real string) error {
 	switch info, err := os.Stat(real); {
 	case errors.Is(err, os.ErrNotExist):
 		if !hostpath.IsMissing(marker) || hadFilesOnLostNode(view, m.Source) {
-			return &reasonError{ReasonDataMissing, false, fmt.Errorf("host path %s had files, and does not exist; bring it "+
+			return &reasonError{catalog.VolumeDataMissing, false, fmt.Errorf("host path %s had files, and does not exist; bring it "+
 				"back, or run `mkdir -p %s` on %s to start with an empty directory",
 				m.Source, manifest.ShellWord(m.Source), view.NodeName(j.cfg.Node))}
 		}

@@ -7,11 +7,9 @@ import (
 	"path/filepath"
 
 	"github.com/gitopsd/gitopsd/cluster/runtime"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
-
-// ReasonIdentity is given for a task that waits for its identity tokens.
-const ReasonIdentity = "identity.unavailable"
 
 // IdentityWriter writes the identity tokens of a container into its [Host.IdentityDir].
 type IdentityWriter func(ctx context.Context, task string, c *manifest.Container) error
@@ -35,7 +33,7 @@ func (j *Job) identityMounts(ctx context.Context, c *manifest.Container) ([]runt
 		return nil, err
 	}
 	if err := j.WriteIdentity(ctx, j.Task.ID, c); err != nil {
-		return nil, &reasonError{ReasonIdentity, false, err}
+		return nil, &reasonError{catalog.IdentityUnavailable, false, err}
 	}
 	return []runtime.HostMount{{Type: "bind", Source: dir, Target: manifest.IdentityDir, Options: []string{"rbind", "ro"}}}, nil
 }

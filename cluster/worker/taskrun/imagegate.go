@@ -8,6 +8,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/policy/model"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -70,7 +71,7 @@ func (j *Job) admitImage(ctx context.Context, c *manifest.Container, img runtime
 	if isRestart || !j.HasImageGate() {
 		return nil
 	}
-	runtime.BeginCall(ctx, ReasonPulling, "checking image %s against policy", c.Image)
+	runtime.BeginCall(ctx, catalog.ImagePulling, "checking image %s against policy", c.Image)
 	refusal := j.ImageGate.Check(j.withLogins(ctx), GatedImage{
 		Stack: j.Task.Stack, Ref: c.Image, Digest: img.Digest, Platform: c.Platform, IsBuilt: c.IsBuilt(),
 	})

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sync/singleflight"
 
 	"github.com/gitopsd/gitopsd/cluster/runtime"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/team"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -57,7 +58,7 @@ func (j *Job) EnsureImage(ctx context.Context, c *manifest.Container) (runtime.I
 		if c.PullPolicy != manifest.PullAlways && missing == nil && here.Imported {
 			return here, nil // a registry may have an unrelated image of that name
 		}
-		runtime.BeginCall(ctx, ReasonPulling, "looking up image %s in its registry", c.Image)
+		runtime.BeginCall(ctx, catalog.ImagePulling, "looking up image %s in its registry", c.Image)
 		var err error
 		if digest, err = j.resolveTag(ctx, c, j.cfg.Images.Resolve); err != nil {
 			// If the registry does not respond, a local image is used, so that a node can reboot without a network.
@@ -70,19 +71,19 @@ func (j *Job) EnsureImage(ctx context.Context, c *manifest.Container) (runtime.I
 			if j.cfg.Peers == nil {
 				return runtime.Image{}, err
 			}
-			runtime.BeginCall(ctx, ReasonPulling, "looking up image %s on other nodes", c.Image)
+			runtime.BeginCall(ctx, catalog.ImagePulling, "looking up image %s on other nodes", c.Image)
 			var perr error
 			if digest, perr = j.resolveTag(ctx, c, j.cfg.Peers.Resolve); perr != nil {
 				return runtime.Image{}, err
 			}
 		}
 	}
-	runtime.BeginCall(ctx, ReasonPulling, "pulling image %s", c.Image)
+	runtime.BeginCall(ctx, catalog.ImagePulling, "pulling image %s", c.Image)
 	img, err := j.cfg.Images.Ensure(ctx, c.Image, digest, c.Platform)
 	if err == nil || j.cfg.Peers == nil || errors.Is(err, runtime.ErrPermanent) || ctx.Err() != nil {
 		return img, err
 	}
-	runtime.BeginCall(ctx, ReasonPulling, "copying image %s from another node", c.Image)
+	runtime.BeginCall(ctx, catalog.ImagePulling, "copying image %s from another node", c.Image)
 	img, perr := j.cfg.Peers.Fetch(ctx, c.Image, digest, c.Platform)
 	switch {
 	case perr == nil:
@@ -143,7 +144,7 @@ func (j *Job) imageWithoutRegistry(ctx context.Context, c *manifest.Container) (
 	}
 	img, err := j.cfg.Images.Local(ctx, ref, c.Platform)
 	if errors.Is(err, runtime.ErrNotFound) && j.cfg.Peers != nil {
-		runtime.BeginCall(ctx, ReasonPulling, "copying image %s from another node", c.Image)
+		runtime.BeginCall(ctx, catalog.ImagePulling, "copying image %s from another node", c.Image)
 		if digest == "" {
 			digest, err = j.resolveTag(ctx, c, j.cfg.Peers.Resolve)
 		}
@@ -152,7 +153,7 @@ func (j *Job) imageWithoutRegistry(ctx context.Context, c *manifest.Container) (
 		}
 	}
 	if errors.Is(err, runtime.ErrNotFound) {
-		err = &reasonError{ReasonImageMissing, true, fmt.Errorf("%w, and pull_policy is never; %s", runtime.ErrNotFound, hint)}
+		err = &reasonError{catalog.ImageMissing, true, fmt.Errorf("%w, and pull_policy is never; %s", runtime.ErrNotFound, hint)}
 	}
 	return img, err
 }

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/runtime"
-	"github.com/gitopsd/gitopsd/reconcile/rollout"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -140,13 +140,13 @@ func (j *Job) canTakeOver(ctx context.Context, layer string, rec *layerRecord) (
 	case isReset || rec.Task.Gen >= j.Task.Gen || j.Task.Spec.Job() || !isRestart && !hasNewContent:
 		return false, nil
 	case isWanted && hasNewContent && j.needsFilesOf(ctx, layer, rec): // the leader then stops the old task first
-		return false, &reasonError{rollout.ReasonDataAwaited, false, fmt.Errorf("waiting for %s to release its files", rec.Task.ID)}
+		return false, &reasonError{catalog.TaskDataAwaited, false, fmt.Errorf("waiting for %s to release its files", rec.Task.ID)}
 	case isWanted:
 		return false, nil
 	}
 	if _, err := j.cfg.Runtime.Get(ctx, rec.ID); !errors.Is(err, runtime.ErrNotFound) {
 		inUse := errors.Join(fmt.Errorf("its files are still used by container %s", rec.ID), err)
-		return false, &reasonError{id: ReasonCreate, err: inUse} // no fault: that container is being removed
+		return false, &reasonError{id: catalog.TaskCreate, err: inUse} // no fault: that container is being removed
 	}
 	return true, nil
 }

@@ -13,16 +13,9 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/runtime"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
-	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
-)
-
-// Reasons of lifecycle hooks, reloads and shared namespaces.
-const (
-	ReasonHook   = state.ReasonHook
-	ReasonReload = converge.ReasonReload
-	ReasonShared = "task.shared"
 )
 
 // VerbMaintain reloads a task's files and resumes post_start hooks that an agent restart interrupted.
@@ -44,7 +37,7 @@ func (j *Job) maintainContainers(ctx context.Context) (isStale bool, err error) 
 			isStale = isStale || needsRestart
 		}
 		if err != nil {
-			return false, &reasonError{ReasonReload, false, fmt.Errorf("reload the files of %s: %w", c.Name, err)}
+			return false, &reasonError{catalog.TaskReload, false, fmt.Errorf("reload the files of %s: %w", c.Name, err)}
 		}
 		if now.Phase == runtime.Running {
 			if err := j.postStart(ctx, c, id); err != nil {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/disk/volume"
 	"github.com/gitopsd/gitopsd/cluster/runtime"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -179,7 +180,7 @@ func (j *Job) resolveMount(ctx context.Context, c *manifest.Container, m manifes
 		}
 		return h, os.MkdirAll(h.Source, 0o755)
 	case manifest.MountBind:
-		runtime.BeginCall(ctx, ReasonPreparing, "opening host path %s", m.Source)
+		runtime.BeginCall(ctx, catalog.TaskPreparing, "opening host path %s", m.Source)
 		var err error
 		if h.Source, err = j.ResolveHostPath(m.Source, m.ReadOnly); err != nil {
 			return h, err
@@ -201,7 +202,7 @@ func (j *Job) resolveMount(ctx context.Context, c *manifest.Container, m manifes
 				if c.ScratchVolumes { // it is not from a Compose file
 					advice = ""
 				}
-				return h, &reasonError{ReasonVolume, true,
+				return h, &reasonError{catalog.VolumeMissing, true,
 					fmt.Errorf("host path %s does not exist on this node; create it%s", m.Source, advice)}
 			}
 			err = os.MkdirAll(h.Source, 0o755)
@@ -236,9 +237,6 @@ func tmpfsMount(m manifest.Mount) runtime.HostMount {
 	return h
 }
 
-// ReasonSecretMissing is given for a task that uses a secret without a value.
-const ReasonSecretMissing = "secret.missing"
-
 // SecretPath returns the file that a container of a task mounts as a secret.
 func (h *Host) SecretPath(task string, c *manifest.Container, s manifest.SecretUse) string {
 	return filepath.Join(h.secretsDir(), FileName(task), c.Name, url.PathEscape(s.Target))
@@ -249,7 +247,7 @@ func (j *Job) secretMount(c *manifest.Container, s manifest.SecretUse) (runtime.
 	sec, ok := j.Secret(s)
 	if !ok {
 		return runtime.HostMount{}, &reasonError{
-			ReasonSecretMissing, true,
+			catalog.SecretMissing, true,
 			fmt.Errorf("value is not set; run `gitopsctl secret set %s`", s.Secret),
 		}
 	}

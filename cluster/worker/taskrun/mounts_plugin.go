@@ -11,6 +11,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/disk/volumeplugin"
 	"github.com/gitopsd/gitopsd/cluster/runtime"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -26,7 +27,7 @@ func (j *Job) openPlugin(ctx context.Context, name string) (volumeplugin.Plugin,
 // mountPluginVolume returns the directory of a plugin's volume. It asks the plugin for each container, because the
 // directory of a plugin that has stopped would be an empty one on this node's disk.
 func (j *Job) mountPluginVolume(ctx context.Context, v manifest.Volume) (string, error) {
-	runtime.BeginCall(ctx, ReasonPreparing, "mounting volume %s with plugin %s", v.PluginName(), v.Driver)
+	runtime.BeginCall(ctx, catalog.TaskPreparing, "mounting volume %s with plugin %s", v.PluginName(), v.Driver)
 	plugin, err := j.openPlugin(ctx, v.Driver)
 	if err != nil {
 		return "", err

@@ -17,6 +17,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/network"
 	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/policy"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -217,7 +218,7 @@ func TestLinksInMounts(t *testing.T) {
 		h, err := j.resolveMount(t.Context(), &manifest.Container{}, test.m)
 		var told *reasonError
 		switch {
-		case test.want == "" && (!errors.As(err, &told) || told.id != ReasonLink):
+		case test.want == "" && (!errors.As(err, &told) || told.id != catalog.VolumeLink):
 			t.Errorf("%s %s: got %v, %v; want it refused", test.m.Kind, test.m.Source, h.Source, err)
 		case test.want != "" && (err != nil || h.Source != test.want):
 			t.Errorf("%s %s: got %s, %v; want %s", test.m.Kind, test.m.Source, h.Source, err, test.want)
@@ -406,13 +407,13 @@ func TestSubpathsOfAVolume(t *testing.T) {
 			t.Errorf("%s: by a link in the volume: %s, %v", test.volume, h.Source, err)
 		}
 		var told *reasonError
-		if h, err := at("out/new", false); !errors.As(err, &told) || told.id != ReasonLink {
+		if h, err := at("out/new", false); !errors.As(err, &told) || told.id != catalog.VolumeLink {
 			t.Errorf("%s: by a link out of the volume: %s, %v", test.volume, h.Source, err)
 		}
 	}
 	var told *reasonError
 	_, err := j.resolveMount(t.Context(), &manifest.Container{}, manifest.Mount{Kind: manifest.MountVolume, Source: "nas", Target: "/x", Subpath: "new", ReadOnly: true})
-	if !errors.As(err, &told) || told.id != ReasonVolume {
+	if !errors.As(err, &told) || told.id != catalog.VolumeMissing {
 		t.Errorf("a subpath that is not there, only read: %v", err)
 	}
 	for _, dir := range []string{filepath.Join(outside, "new"), filepath.Join(nas, "new")} {

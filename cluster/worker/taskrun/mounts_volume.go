@@ -12,6 +12,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/disk/volume"
 	"github.com/gitopsd/gitopsd/cluster/runtime"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -29,7 +30,7 @@ func (j *Job) resolveVolume(
 	case v.IsPlugin():
 		var err error
 		if h.Source, err = j.mountPluginVolume(ctx, v); err != nil {
-			return h, &reasonError{ReasonVolume, false, err}
+			return h, &reasonError{catalog.VolumeMissing, false, err}
 		}
 		// Never filled from the image: a remote listing that wrongly looks empty must not cause writes.
 		if m.Subpath != "" {
@@ -48,7 +49,7 @@ func (j *Job) resolveVolume(
 		h.Real = true
 		info, err := os.Stat(h.Source)
 		if err != nil {
-			return h, &reasonError{ReasonVolume, true, fmt.Errorf(
+			return h, &reasonError{catalog.VolumeMissing, true, fmt.Errorf(
 				"volume %s: device: %w; create the directory on this node", v.Name, err)}
 		}
 		h.CopyUp = !m.NoCopy && m.Subpath == "" && !m.ReadOnly && info.IsDir()
@@ -63,7 +64,7 @@ func (j *Job) resolveVolume(
 		}
 	// Never filled from the image, because file servers seldom let root change owners.
 	case kind != "" && kind != "none":
-		runtime.BeginCall(ctx, ReasonPreparing, "looking up the server of volume %s", v.Name)
+		runtime.BeginCall(ctx, catalog.TaskPreparing, "looking up the server of volume %s", v.Name)
 		opts, err := resolveServerOption(ctx, withServer(kind, v.Options["device"], nonEmpty(opts)))
 		if err != nil {
 			return h, fmt.Errorf("volume %s: %w", v.Name, err)
@@ -72,7 +73,7 @@ func (j *Job) resolveVolume(
 	default:
 		// The host's files must not depend on the validation of the log's content alone.
 		if !volume.ValidName(m.Source) {
-			return h, &reasonError{ReasonVolume, true, fmt.Errorf(
+			return h, &reasonError{catalog.VolumeMissing, true, fmt.Errorf(
 				"volume %q: invalid name; use a name that is not a path", m.Source)}
 		}
 		h.Source = j.volumeDir(c, m)
@@ -81,7 +82,7 @@ func (j *Job) resolveVolume(
 			if c.ScratchVolumes { // not Compose, which alone has that key
 				otherFix = ""
 			}
-			return h, &reasonError{ReasonVolume, true, fmt.Errorf(
+			return h, &reasonError{catalog.VolumeMissing, true, fmt.Errorf(
 				"external volume %s does not exist on this node; create it with `mkdir -p %s`%s",
 				v.Name, manifest.ShellWord(h.Source), otherFix)}
 		}

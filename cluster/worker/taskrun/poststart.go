@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/runtime"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -76,7 +77,7 @@ func (j *Job) runPostStart(ctx context.Context, c *manifest.Container, id string
 		case isRepeated:
 			j.recordFailure(run.mark(i), fmt.Errorf("%w, although it had succeeded on the files of container %s", err, c.Name))
 		default:
-			return &reasonError{ReasonHook, true, errors.Join(err, j.cfg.Runtime.Stop(ctx, id, "SIGKILL", 0))}
+			return &reasonError{catalog.TaskHook, true, errors.Join(err, j.cfg.Runtime.Stop(ctx, id, "SIGKILL", 0))}
 		}
 	}
 	return nil
@@ -98,7 +99,7 @@ func (j *Job) HookWarning() state.Reason {
 		run := j.hookRun("post_start", ContainerID(j.Task.ID, c.Name, j.Task.Spec.Name, j.Action.Attempt), 0)
 		for k := range c.PostStart {
 			if text, err := os.ReadFile(run.mark(k)); err == nil { // the mark of a success is a directory
-				return state.Reason{ID: ReasonHook, Message: string(text)}.
+				return state.Reason{ID: catalog.TaskHook, Message: string(text)}.
 					Advise("make the hook safe to repeat, or run `gitopsctl restart %s --fresh`", j.Task.Key())
 			}
 		}

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/runtime"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -71,7 +72,7 @@ func (j *Job) revealed(c *manifest.Container) (manifest.Container, error) {
 func (j *Job) reveal(c *manifest.Container) error {
 	values, err := j.openValues(j.View, &j.Task)
 	if err != nil {
-		return &reasonError{ReasonCreate, false, err}
+		return &reasonError{catalog.TaskCreate, false, err}
 	}
 	if values != nil {
 		*c = c.MapSealable(values.Reveal)

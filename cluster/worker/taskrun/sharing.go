@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/gitopsd/gitopsd/cluster/runtime"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -41,7 +42,7 @@ func (j *Job) joinedTask(view *state.View, ref manifest.ContainerRef) state.Task
 }
 
 func errNotHere(ref manifest.ContainerRef) error {
-	return &reasonError{ReasonShared, false, fmt.Errorf(
+	return &reasonError{catalog.TaskShared, false, fmt.Errorf(
 		"%s, whose namespaces or volumes it shares, is not running on this node", ref.Container)}
 }
 

@@ -6,7 +6,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/disk/volumedirs"
 	"github.com/gitopsd/gitopsd/cluster/runtime"
-	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/migration"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -47,7 +47,7 @@ func isProxy(spec *manifest.Service) bool {
 
 func (j *Job) alwaysRestarts(c *manifest.Container) bool {
 	policy := cmp.Or(c.Restart, &j.Task.Spec.Restart)
-	runsOnce := j.Task.Spec.Job() || c.InitContainer || j.Task.Why.ID == converge.ReasonOneOff
+	runsOnce := j.Task.Spec.Job() || c.InitContainer || j.Task.Why.ID == catalog.TaskOneOff
 	return !runsOnce && policy.Condition != manifest.RestartNever && policy.MaxAttempts == 0
 }
 

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/gitopsd/gitopsd/cluster/runtime"
-	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -22,7 +22,7 @@ func TestWhoMayShareAShim(t *testing.T) {
 		"service":          {func(*Job) {}, "source/home"},
 		"preview":          {func(j *Job) { j.Source = "home#7" }, "shop"},
 		"job":              {func(j *Job) { j.Task.Spec.Mode = manifest.ReplicatedJob }, "shop"},
-		"one-off":          {func(j *Job) { j.Task.Why.ID = converge.ReasonOneOff }, "shop"},
+		"one-off":          {func(j *Job) { j.Task.Why.ID = catalog.TaskOneOff }, "shop"},
 		"no restart":       {func(j *Job) { j.Task.Spec.Restart.Condition = manifest.RestartNever }, "shop"},
 		"limited restarts": {func(j *Job) { j.Task.Spec.Restart.MaxAttempts = 3 }, "shop"},
 		"exclusive":        {func(j *Job) { j.Task.Spec.Exclusive = true }, ""},

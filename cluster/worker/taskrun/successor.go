@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -37,7 +38,7 @@ func (j *Job) fetchInputsOf(ctx context.Context, c *manifest.Container) error {
 	for _, use := range c.Secrets {
 		secret, isSet := j.Secret(use)
 		if isSet && secret.Keys[j.cfg.Node] == nil {
-			return &reasonError{ReasonCreate, false, fmt.Errorf("secret %s is not yet sealed to this node", use.Secret)}
+			return &reasonError{catalog.TaskCreate, false, fmt.Errorf("secret %s is not yet sealed to this node", use.Secret)}
 		}
 	}
 	_, err := j.revealed(c)

@@ -13,6 +13,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/disk/volume"
 	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/policy/model"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/team"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -22,7 +23,7 @@ import (
 // and policy evaluates those that lead out of it.
 func (j *Job) dataDir(c *manifest.Container, m manifest.Mount) (string, error) {
 	if !filepath.IsLocal(m.Source) {
-		return "", &reasonError{ReasonLink, true, fmt.Errorf(
+		return "", &reasonError{catalog.VolumeLink, true, fmt.Errorf(
 			"path %s is outside the stack's data directory; use a path inside it", m.Source)}
 	}
 	dir := j.volumeDir(c, m)
@@ -70,7 +71,7 @@ func (j *Job) checkHostPath(written, real string, readOnly bool) error {
 		m.Now = time.Now()
 	}
 	if err := j.cfg.CheckMount(m); err != nil {
-		return &reasonError{ReasonPrivate, true, fmt.Errorf("%w; mount another directory, or have the path exempted "+
+		return &reasonError{catalog.VolumePrivate, true, fmt.Errorf("%w; mount another directory, or have the path exempted "+
 			"from baseline/host-paths", err)}
 	}
 	return nil
@@ -81,7 +82,7 @@ func (j *Job) checkLinkPolicy(reviewed, path, real string, readOnly bool) error 
 		return nil
 	}
 	if err := j.cfg.Behind(&j.Stack, reviewed, real, readOnly); err != nil {
-		return &reasonError{ReasonLink, true, fmt.Errorf(
+		return &reasonError{catalog.VolumeLink, true, fmt.Errorf(
 			"%s is a symbolic link to %s, which policy denies: %w Remove the link, or mount %s directly",
 			path, real, err, real)}
 	}
@@ -111,14 +112,14 @@ func resolveSubpath(dir string, m manifest.Mount, create bool) (string, error) {
 	}
 	rel, err := filepath.Rel(own, real)
 	if err != nil || !filepath.IsLocal(rel) {
-		return "", &reasonError{ReasonLink, true, fmt.Errorf(
+		return "", &reasonError{catalog.VolumeLink, true, fmt.Errorf(
 			"subpath %s resolves outside volume %s; remove the symbolic link", m.Subpath, m.Source)}
 	}
 	if _, err := os.Stat(real); !errors.Is(err, fs.ErrNotExist) {
 		return real, err
 	}
 	if !create {
-		return "", &reasonError{ReasonVolume, true, fmt.Errorf(
+		return "", &reasonError{catalog.VolumeMissing, true, fmt.Errorf(
 			"subpath %s does not exist in read-only volume %s; create the directory %s on this node",
 			m.Subpath, m.Source, real)}
 	}

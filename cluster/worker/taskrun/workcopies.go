@@ -11,6 +11,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/disk/writablemount"
 	"github.com/gitopsd/gitopsd/cluster/runtime"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/team"
 	"github.com/gitopsd/gitopsd/reconcile/volumes"
@@ -26,7 +27,7 @@ func WorkCopyKey(stack string, m manifest.Mount) writablemount.Key {
 func (j *Job) acquireWorkCopy(
 	ctx context.Context, c *manifest.Container, img runtime.Image, m manifest.Mount, all []runtime.HostMount,
 ) (string, error) {
-	runtime.BeginCall(ctx, ReasonPreparing, "copying repository files for %s", m.Target)
+	runtime.BeginCall(ctx, catalog.TaskPreparing, "copying repository files for %s", m.Target)
 	_, isPreview := state.ParentSource(j.Source)
 	isWriter := func(service string) bool {
 		svc, _ := j.View.Services.Get(state.ServiceKey(j.Task.Stack, service))

@@ -8,6 +8,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
 	"github.com/gitopsd/gitopsd/cluster/deploy/forge"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -28,7 +29,7 @@ func (s *Sources) FindPassed(
 		return tip, why
 	case seen.Ref != tip.Ref && src.TagRange == "": // it was seen with other settings
 		return manifest.Revision{}, why
-	case why.ID == state.ReasonCheckUnknown, src.Tag+src.TagRange != "":
+	case why.ID == catalog.SourceCheckUnknown, src.Tag+src.TagRange != "":
 		return seen, why
 	}
 	ctx, cancel := context.WithTimeout(ctx, olderTimeout)
@@ -46,10 +47,10 @@ func (s *Sources) FindPassed(
 func (s *Sources) readChecks(ctx context.Context, src admission.Source, rev manifest.Revision) state.Reason {
 	client, err := forgeClient(src)
 	if err != nil {
-		return state.Reason{ID: state.ReasonCheckUnknown, Message: err.Error()}
+		return state.Reason{ID: catalog.SourceCheckUnknown, Message: err.Error()}
 	}
 	why := forge.ReadChecks(ctx, client, rev.Commit, strings.Split(src.WaitFor, "\n"))
-	if why.ID == state.ReasonCheckSkipped {
+	if why.ID == catalog.SourceCheckSkipped {
 		loaded, err := s.Load(ctx, src, manifest.Revision{Ref: rev.Commit})
 		if err == nil && !slices.ContainsFunc(loaded.Bundle.Found, func(f manifest.FoundStack) bool { return f.UsesCommit }) {
 			return state.Reason{}
@@ -67,7 +68,7 @@ func (s *Sources) ChecksWarning(ctx context.Context, src admission.Source) state
 	ctx, cancel := context.WithTimeout(ctx, mergeWarningTimeout)
 	defer cancel()
 	if tip, err := s.store.Resolve(ctx, spec(src)); err == nil { // the next poll reports the error
-		if why := s.readChecks(ctx, src, revision(tip)); why.ID == state.ReasonCheckMissing || why.ID == state.ReasonCheckUnknown {
+		if why := s.readChecks(ctx, src, revision(tip)); why.ID == catalog.SourceCheckMissing || why.ID == catalog.SourceCheckUnknown {
 			return why
 		}
 	}

@@ -15,7 +15,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/fixtures/repo"
-	"github.com/gitopsd/gitopsd/reconcile/accept"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -113,16 +113,16 @@ func TestCommitWaitsForItsCheck(t *testing.T) {
 		t.Errorf("%d requests while nothing waits", n)
 	}
 	next := c.repo.Commit("next", repo.Files{"README": "next"})
-	c.expectSync(state.ReasonCheckMissing, first)
+	c.expectSync(catalog.SourceCheckMissing, first)
 	c.results.Store(next, "pending")
-	c.expectSync(state.ReasonCheckPending, first)
+	c.expectSync(catalog.SourceCheckPending, first)
 	c.expectConcern(api.SeverityInfo)
 	if res, err := c.try(api.Operation{Kind: api.OpSync}); err != nil || !strings.Contains(res.Message, next[:8]) {
 		t.Errorf("a sync that does not wait: %+v, %v", res, err)
 	}
 
 	c.results.Store(next, "failure")
-	c.expectSync(state.ReasonCheckFailed, first)
+	c.expectSync(catalog.SourceCheckFailed, first)
 	c.expectConcern(api.SeverityWarning)
 	c.operate(api.SetVariables.With(api.Operation{}, manifest.VariableSet{
 		VariableScope: manifest.VariableScope{Source: "apps", Stack: "shop"},
@@ -132,7 +132,7 @@ func TestCommitWaitsForItsCheck(t *testing.T) {
 
 	c.results.Store(next, "success")
 	c.failure.Store(http.StatusBadGateway)
-	c.expectSync(state.ReasonCheckUnknown, first)
+	c.expectSync(catalog.SourceCheckUnknown, first)
 	c.failure.Store(0)
 	c.until("a poll to find the rerun", func() bool { return c.label("commit") == next })
 	c.expectSync("", next)
@@ -146,25 +146,25 @@ func TestNewestPassedCommitOfTheBranchIsDeployed(t *testing.T) {
 	passed := c.pushWith("success")
 	c.pushWith("failure")
 	dropped := c.pushWith("pending")
-	c.expectSync(state.ReasonCheckPending, passed)
+	c.expectSync(catalog.SourceCheckPending, passed)
 	c.expectConcern(api.SeverityInfo)
 
 	c.repo.Rewind("main", 1)
 	c.repo.Commit("instead", repo.Files{"README": "instead"})
-	c.expectSync(state.ReasonCheckMissing, passed)
+	c.expectSync(catalog.SourceCheckMissing, passed)
 	c.results.Store(dropped, "success")
-	c.expectSync(state.ReasonCheckMissing, passed)
+	c.expectSync(catalog.SourceCheckMissing, passed)
 
 	// The head of a merged branch has passed, but was never on this one.
 	tip := c.repo.Tip("main")
 	c.repo.Set("refs/heads/main", c.repo.CommitTree(c.repo.Git("rev-parse", "main^{tree}"), "merge", nil, tip, dropped))
-	c.expectSync(state.ReasonCheckMissing, passed)
+	c.expectSync(catalog.SourceCheckMissing, passed)
 
 	// After a force push, no commit from before the deployed one counts.
 	c.results.Store(first, "success")
 	c.repo.Set("refs/heads/main", first)
 	c.repo.Commit("rewritten", repo.Files{"README": "rewritten"})
-	c.expectSync(state.ReasonCheckMissing, passed)
+	c.expectSync(catalog.SourceCheckMissing, passed)
 	if s := c.stored(); len(s.Waiting) > 0 {
 		t.Errorf("it waits for %v", s.Waiting)
 	}
@@ -175,7 +175,7 @@ func TestSkippedCheck(t *testing.T) {
 	passed := c.pushWith("skipped")
 	c.expectSync("", passed)
 	c.results.Store(c.repo.Commit("use it", idleStack("shop", usesCommit)), "skipped")
-	c.expectSync(state.ReasonCheckSkipped, passed)
+	c.expectSync(catalog.SourceCheckSkipped, passed)
 	c.expectConcern(api.SeverityInfo)
 }
 
@@ -183,7 +183,7 @@ func TestSkipChecksReleasesOneCommit(t *testing.T) {
 	c := newCITest(t, usesCommit)
 	first := c.repo.Tip("main")
 	failed := c.pushWith("failure")
-	c.expectSync(state.ReasonCheckFailed, first)
+	c.expectSync(catalog.SourceCheckFailed, first)
 	c.operate(api.Operation{Kind: api.OpSync, Source: "apps", SkipChecks: true, Actor: "ada"})
 	c.expectSync("", failed)
 	var audited []string
@@ -196,11 +196,11 @@ func TestSkipChecksReleasesOneCommit(t *testing.T) {
 		t.Errorf("the audited commits are %v", audited)
 	}
 	c.pushWith("failure")
-	c.expectSync(state.ReasonCheckFailed, failed)
+	c.expectSync(catalog.SourceCheckFailed, failed)
 
 	c.repo.Set("refs/heads/main", first)
 	c.operate(api.Operation{Kind: api.OpSync, Source: "apps", SkipChecks: true})
-	if s := c.stored(); s.Accepted.Commit != failed || len(s.Waiting) != 1 || s.Waiting[0].ID != accept.ReasonRewind {
+	if s := c.stored(); s.Accepted.Commit != failed || len(s.Waiting) != 1 || s.Waiting[0].ID != catalog.SourceRewind {
 		t.Errorf("a rewind without checks: %+v", s)
 	}
 }
@@ -239,7 +239,7 @@ func TestSettingsOfChecks(t *testing.T) {
 	}
 	_, err := c.change("wait-for", c.source)
 	c.check(err)
-	c.expectSync(state.ReasonCheckFailed, first)
+	c.expectSync(catalog.SourceCheckFailed, first)
 	_, err = c.change("wait-for", api.SourceSpec{})
 	c.check(err)
 	c.until("the commit, which no longer waits", func() bool { return c.label("commit") == failed })
@@ -250,9 +250,9 @@ func TestFirstCommitWaitsForItsCheck(t *testing.T) {
 	c.operate(api.Operation{Kind: api.OpSourceRemove, Source: "apps"})
 	commit := c.repo.Commit("add a stack", idleStack("blog", usesCommit))
 	c.addSource()
-	c.expectSync(state.ReasonCheckMissing, "")
+	c.expectSync(catalog.SourceCheckMissing, "")
 	_, err := c.node.Operate(t.Context(), api.Operation{Kind: api.OpSync, ID: api.NewRequestID(), Stack: "blog", Reason: api.RetriedSync})
-	if failure, ok := errors.AsType[*api.Error](err); !ok || failure.Reason != state.ReasonCheckMissing {
+	if failure, ok := errors.AsType[*api.Error](err); !ok || failure.Reason != catalog.SourceCheckMissing {
 		t.Errorf("a sync of the stack that it adds: %v", err)
 	}
 	c.results.Store(commit, "success")
@@ -264,11 +264,11 @@ func TestOwnCommitWaitsForItsCheck(t *testing.T) {
 	rule := c.repo.Commit("rule", repo.Files{"gitops.yaml": "imageUpdates: [{stack: shop, service: web, semver: '2', mode: commit}]"})
 	waiting := c.pushWith("pending")
 	c.results.Store(rule, "success")
-	c.expectSync(state.ReasonCheckPending, rule)
+	c.expectSync(catalog.SourceCheckPending, rule)
 	c.results.Store(waiting, "success")
 	c.expectSync("", waiting)
 	c.until("the update", func() bool { return c.repo.Tip("main") != waiting })
-	c.expectSync(state.ReasonCheckMissing, waiting)
+	c.expectSync(catalog.SourceCheckMissing, waiting)
 }
 
 func TestPlanOfAPullRequestUsesItsHead(t *testing.T) {
@@ -303,7 +303,7 @@ func TestTagRange(t *testing.T) {
 	c.repo.Set("refs/heads/main", base)
 	other := c.repo.Commit("other", repo.Files{"README": "other"})
 	c.repo.Tag("v1.12", other)
-	c.expectSync(state.ReasonCheckMissing, newest)
+	c.expectSync(catalog.SourceCheckMissing, newest)
 	if tag := c.label("tag"); tag != "v1.10.0" {
 		t.Errorf("GITOPS_TAG is %q", tag)
 	}
@@ -315,7 +315,7 @@ func TestTagRange(t *testing.T) {
 
 	c.repo.DeleteRef("refs/tags/v1.12")
 	c.expectSync("", other)
-	if s := c.stored(); len(s.Waiting) != 1 || s.Waiting[0].ID != accept.ReasonRewind {
+	if s := c.stored(); len(s.Waiting) != 1 || s.Waiting[0].ID != catalog.SourceRewind {
 		t.Errorf("without the newest tag, it waits for %v", s.Waiting)
 	}
 	_, err = c.change("tag-range", api.SourceSpec{TagRange: "~1.11.0-0"})
@@ -336,7 +336,7 @@ func TestTagRangeVerifiesTheTag(t *testing.T) {
 	c.expectSync("", signed)
 	c.repo.TagObject("v1.1.0", c.pushWith("success"))
 	c.expectSync("", signed)
-	if s := c.stored(); len(s.Waiting) != 1 || s.Waiting[0].ID != accept.ReasonUnsigned {
+	if s := c.stored(); len(s.Waiting) != 1 || s.Waiting[0].ID != catalog.SourceUnsigned {
 		t.Errorf("an unsigned tag waits for %v", s.Waiting)
 	}
 }

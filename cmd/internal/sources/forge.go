@@ -11,7 +11,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
 	"github.com/gitopsd/gitopsd/cluster/deploy/forge"
-	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/sync/git"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -125,7 +125,7 @@ func (r *Reviews) Test(ctx context.Context, src admission.Source) (api.SourceRep
 		report.Steps = append(report.Steps, api.SourceStep{Name: "merges", OK: true, Detail: "warning: " + warning})
 	}
 	if why := r.ChecksWarning(ctx, src); why.ID != "" { // CI may not have run yet
-		report.Steps = append(report.Steps, api.SourceStep{Name: "checks", OK: why.ID == state.ReasonCheckMissing, Detail: why.Message})
+		report.Steps = append(report.Steps, api.SourceStep{Name: "checks", OK: why.ID == catalog.SourceCheckMissing, Detail: why.Message})
 	}
 	return report, nil
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
 	"github.com/gitopsd/gitopsd/cmd/internal/formats"
 	"github.com/gitopsd/gitopsd/policy"
-	"github.com/gitopsd/gitopsd/reconcile/accept"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/git"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -158,7 +158,7 @@ func loadPolicy(src admission.Source, co *git.Checkout) *admission.Loaded {
 			return &admission.Loaded{Bundle: b, Policy: rules}
 		}
 	}
-	b.Problems = policy.Problems(accept.ReasonBadPolicy, err)
+	b.Problems = policy.Problems(catalog.PolicyBroken, err)
 	return &admission.Loaded{Bundle: b}
 }
 
@@ -194,7 +194,7 @@ func (s *Sources) find(ctx context.Context, sp git.Spec, ref string) (git.Tip, e
 func unsigned(err error) (*state.Reason, bool) {
 	for _, r := range []git.Reason{git.Unsigned, git.UnknownSigner, git.BadSignature} {
 		if errors.Is(err, r) {
-			return &state.Reason{ID: accept.ReasonUnsigned, Message: err.Error()}, true
+			return &state.Reason{ID: catalog.SourceUnsigned, Message: err.Error()}, true
 		}
 	}
 	return nil, false

@@ -9,7 +9,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
 	"github.com/gitopsd/gitopsd/cluster/deploy/forge"
-	"github.com/gitopsd/gitopsd/reconcile/accept"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/sync/git"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -56,7 +56,7 @@ func mergeProblems(signing forge.MergeSigning, verify git.Verify) []manifest.Pro
 
 func refusedMerge(why string) []manifest.Problem {
 	return []manifest.Problem{{
-		Severity: manifest.Error, Rule: accept.ReasonUnsigned, Message: "a merge would block the source: " + why,
+		Severity: manifest.Error, Rule: catalog.SourceUnsigned, Message: "a merge would block the source: " + why,
 	}}
 }
 

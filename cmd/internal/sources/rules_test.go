@@ -11,7 +11,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/deploy/forge"
 	"github.com/gitopsd/gitopsd/cmd/internal/formats"
 	"github.com/gitopsd/gitopsd/fixtures/repo"
-	"github.com/gitopsd/gitopsd/reconcile/accept"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/sync/git"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 	"github.com/gitopsd/gitopsd/sync/render"
@@ -117,8 +117,8 @@ func TestSignatureOfAMerge(t *testing.T) {
 		signing forge.MergeSigning
 		rule    string
 	}{
-		{forge.MergeSigning{}, accept.ReasonUnsigned},
-		{forge.MergeSigning{Keys: []string{"0123456789ABCDEF"}, AlwaysSigns: true}, accept.ReasonUnsigned},
+		{forge.MergeSigning{}, catalog.SourceUnsigned},
+		{forge.MergeSigning{Keys: []string{"0123456789ABCDEF"}, AlwaysSigns: true}, catalog.SourceUnsigned},
 		{forge.MergeSigning{Keys: []string{key}}, api.RuleMergeUnchecked},
 		{forge.MergeSigning{IsKeyUnknown: true}, api.RuleMergeUnchecked},
 		{forge.MergeSigning{Keys: []string{key}, AlwaysSigns: true}, ""},

@@ -3,14 +3,12 @@ package change
 import (
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
-
-// ReasonPruneWaiting is given while the removal of a stack waits for its possible new name to deploy.
-const ReasonPruneWaiting = "prune.waiting"
 
 // Revision compares the applied releases of a source with a rendered revision.
 type Revision struct {
@@ -289,7 +287,7 @@ func (r *Revision) wasSuccessor(old *state.Stack, name string, accepted manifest
 
 // AwaitsSuccessor reports whether the removal of a stack waits for one of its [Revision.BlockedSuccessors].
 func AwaitsSuccessor(w state.Wanted) bool {
-	return len(w.Reasons) > 0 && w.Reasons[0].ID == ReasonPruneWaiting
+	return len(w.Reasons) > 0 && w.Reasons[0].ID == catalog.PruneWaiting
 }
 
 // looksLike reports whether a new stack has the same services and volumes as an old one. A stack that does not render

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
@@ -43,7 +44,7 @@ func (s Stack) HoldReason(svc *state.Service, target *manifest.Service) state.Re
 		if why.ID != "" && s.skipsForWithdrawal(svc, target.Name, dep) {
 			continue
 		}
-		if why.ID == rollout.ReasonDependency {
+		if why.ID == catalog.ReasonDependsOn {
 			return why
 		}
 		stalled = cmp.Or(why, stalled)
@@ -76,7 +77,7 @@ func IsWithdrawal(v *state.View, key string, svc *state.Service, spec string) bo
 }
 
 func waitf(format string, args ...any) state.Reason {
-	return plan.Reasonf(rollout.ReasonDependency, format, args...)
+	return plan.Reasonf(catalog.ReasonDependsOn, format, args...)
 }
 
 func (s Stack) service(name string) *state.Service {
@@ -109,14 +110,14 @@ func (s Stack) check(svc *state.Service, name string, dep manifest.Dependency) s
 		!isRollingBack && (isUpdating || isMonitored):
 		return waitf("waiting for %s to be updated", dep.Service)
 	case up.Step == state.StepPaused:
-		return plan.PassOn(converge.ReasonDependedOn, "dependency "+dep.Service+" stalled: ", up.Reason)
+		return plan.PassOn(catalog.DependsOnFailed, "dependency "+dep.Service+" stalled: ", up.Reason)
 	case dep.Condition == manifest.Completed && s.View.ServiceSpec(up.Target).Job():
 		isRunning, failure := JobProgress(s.View, state.ServiceKey(s.Stack.Name, dep.Service), up)
 		if isRunning && !isRollingBack {
 			return waitf("waiting for %s to complete", dep.Service)
 		}
 		if failure != nil {
-			return plan.PassOn(converge.ReasonDependedOn, "dependency "+dep.Service+" failed: ", *failure)
+			return plan.PassOn(catalog.DependsOnFailed, "dependency "+dep.Service+" failed: ", *failure)
 		}
 	}
 	return state.Reason{}

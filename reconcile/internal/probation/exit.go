@@ -3,7 +3,7 @@ package probation
 import (
 	"time"
 
-	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/migration"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -14,13 +14,13 @@ import (
 // A program that forks into the background exits again, which fails its update.
 func ExcuseExit(v *state.View, t *rollout.Task, svc *state.Service, target *manifest.Service, now time.Time) time.Time {
 	r := &t.Report
-	hasExited := r.Ended.ID == converge.ReasonExit && r.Failures == 0 && !r.HasEnded()
+	hasExited := r.Ended.ID == catalog.TaskExited && r.Failures == 0 && !r.HasEnded()
 	isRestarted := target.Restart.Condition == manifest.RestartAny && !target.Job() && !target.IsPod()
 	if !hasExited || !isRestarted || svc.Step == state.StepDone || !migration.HasNewImage(v, t.Task, svc) {
 		return time.Time{}
 	}
 	exits := r.Attempt - 1
-	if r.Reason.ID == converge.ReasonExit { // the next attempt has not begun
+	if r.Reason.ID == catalog.TaskExited { // the next attempt has not begun
 		exits++
 	}
 	if exits <= 1 {

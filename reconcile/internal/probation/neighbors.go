@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
@@ -104,7 +104,7 @@ func Excuse(t *rollout.Task, svc *state.Service, target *manifest.Service, now t
 	if !IsTolerated(svc, &t.Report) {
 		return time.Time{}
 	}
-	if t.Report.Reason.ID == converge.ReasonCrashLoop { // its node reports when it has run for long enough
+	if t.Report.Reason.ID == catalog.TaskCrashLoop { // its node reports when it has run for long enough
 		t.Report.Health = state.HealthStarting
 	}
 	return awaitSteady(t, target, now)
@@ -125,6 +125,6 @@ func awaitSteady(t *rollout.Task, target *manifest.Service, now time.Time) time.
 		return time.Time{}
 	}
 	r.Health = state.HealthStarting
-	r.Reason = plan.Reasonf(converge.ReasonStarting, "has just been restarted")
+	r.Reason = plan.Reasonf(catalog.TaskStarting, "has just been restarted")
 	return steady
 }

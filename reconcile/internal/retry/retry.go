@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/images"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
@@ -29,7 +30,7 @@ func Due(v *state.View, s *state.Stack) (names []string) {
 		if svc.Bad == "" || svc.Bad != applied.Services[name] {
 			continue
 		}
-		hasFailedItself := !svc.Along && svc.Reason.ID != rollout.ReasonAborted && svc.BadReason.ID != rollout.ReasonAborted
+		hasFailedItself := !svc.Along && svc.Reason.ID != catalog.RolloutAborted && svc.BadReason.ID != catalog.RolloutAborted
 		hasFailedEarlier := svc.BadRevision != s.Applied.Revision && !svc.Started.After(s.Outcome.Started)
 		if hasFailedItself && hasFailedEarlier && !wasRetried(s, name, svc.Bad) && keepsImages(v, s.Name, svc.Target, svc.Bad) {
 			names = append(names, name)

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
@@ -16,12 +17,6 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
-)
-
-// Reasons about a network with new settings.
-const (
-	ReasonKept      = state.ReasonNetworkKept
-	ReasonRecreated = "network.recreated"
 )
 
 // Format is the first log format whose nodes detach a finished task that has lost its addresses.
@@ -150,16 +145,16 @@ func WasRecreated(v *state.View, s *state.Stack, spec *manifest.Service) bool {
 // Explain says why tasks stop, or else how to apply the change.
 func (c Change) Explain() state.Reason {
 	if c.IsDue {
-		return plan.Reasonf(ReasonRecreated, "network %s is recreated with its new settings", c.Name)
+		return plan.Reasonf(catalog.NetworkRecreated, "network %s is recreated with its new settings", c.Name)
 	}
 	if c.overlaps != "" {
-		return plan.Reasonf(ReasonKept, "network %s keeps its old settings, because the new subnet overlaps %s",
+		return plan.Reasonf(catalog.NetworkKept, "network %s keeps its old settings, because the new subnet overlaps %s",
 			c.Name, c.overlaps).Advise("choose another subnet under ipam.config")
 	}
 	stacks := append([]string{c.stack}, c.others...)
 	commands := func(verb string) string {
 		return "`gitopsctl " + verb + " " + strings.Join(stacks, "`, `gitopsctl "+verb+" ") + "`"
 	}
-	return plan.Reasonf(ReasonKept, "network %s keeps its old settings while tasks of %s are attached", c.Name, state.ListSome(stacks)).
+	return plan.Reasonf(catalog.NetworkKept, "network %s keeps its old settings while tasks of %s are attached", c.Name, state.ListSome(stacks)).
 		Advise("run %s, and then %s", commands("stop"), commands("start"))
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/builds"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
@@ -23,14 +24,14 @@ import (
 // if it may begin.
 func (c *Checker) JobWait(s *state.Stack, user data.User, now time.Time) (why state.Reason, until time.Time) {
 	if job, until := c.runningJob(s, user.Spec, now); job != "" {
-		return plan.Reasonf(plan.ReasonWaiting, "%s waits until %s has run", user.Spec.Name, job), until
+		return plan.Reasonf(catalog.StackWaiting, "%s waits until %s has run", user.Spec.Name, job), until
 	}
 	until = s.Outcome.Started.Add(user.Spec.Update.Deadline.Std())
 	if !RunsOnce(user.Spec) || !now.Before(until) {
 		return why, until
 	}
 	if server := c.awaitedServer(s, user); server != "" {
-		why = plan.Reasonf(plan.ReasonWaiting, "%s waits until %s is deployed", user.Spec.Name, server)
+		why = plan.Reasonf(catalog.StackWaiting, "%s waits until %s is deployed", user.Spec.Name, server)
 	}
 	return why, until
 }

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/builds"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
@@ -231,7 +232,7 @@ func (c *Checker) classify(s *state.Stack) standing {
 func (c *Checker) classifyDeployment(s *state.Stack) standing {
 	o := &s.Outcome
 	isReady := s.Ties != nil && s.Ties.IsReady
-	isTied := o.Reason.ID == plan.ReasonTied
+	isTied := o.Reason.ID == catalog.StackTied
 	switch {
 	case o.Kind == state.Deployed, o.Kind == state.Stalled && isTied && isReady:
 		return landed
@@ -241,7 +242,7 @@ func (c *Checker) classifyDeployment(s *state.Stack) standing {
 		return stuck
 	case o.Kind != "", c.hasGivenUpRelease(s):
 		return failed
-	case isReady, !s.Settled.IsZero() && s.Delay.ID == plan.ReasonWaiting:
+	case isReady, !s.Settled.IsZero() && s.Delay.ID == catalog.StackWaiting:
 		return ready
 	case c.hasService(s, c.awaitsOperator):
 		return stuck
@@ -287,7 +288,7 @@ func (c *Checker) awaitsOperator(svc *state.Service) bool {
 
 // WentBackWithOthers reports whether a stack was rolled back only because of another one.
 func WentBackWithOthers(s *state.Stack) bool {
-	return deployment.WentBack(*s) && deployment.HasRevertEntry(s) && s.History[0].Reason.ID == plan.ReasonTied
+	return deployment.WentBack(*s) && deployment.HasRevertEntry(s) && s.History[0].Reason.ID == catalog.StackTied
 }
 
 // Culprit returns the stack because of which another one has stalled or rolled back, or "".
@@ -307,7 +308,7 @@ func (c *Checker) MayResume(s *state.Stack) bool {
 }
 
 func isStopped(s *state.Stack) bool {
-	isStalled := s.Outcome.Kind == state.Stalled && s.Outcome.Reason.ID == plan.ReasonTied
+	isStalled := s.Outcome.Kind == state.Stalled && s.Outcome.Reason.ID == catalog.StackTied
 	return isStalled || WentBackWithOthers(s) || change.IsKept(s) && s.Waits != nil
 }
 
@@ -335,7 +336,7 @@ func (c *Checker) Explain(culprit string, kept []string) state.Reason {
 	case other.Wanted.Removal():
 		what = "is not being removed"
 	}
-	why := plan.Reasonf(plan.ReasonTied, "%s, which changes with it, %s", culprit, what)
+	why := plan.Reasonf(catalog.StackTied, "%s, which changes with it, %s", culprit, what)
 	if len(kept) > 0 {
 		why.Message += ", so " + describeKept(kept)
 	}
@@ -349,9 +350,9 @@ func (c *Checker) Explain(culprit string, kept []string) state.Reason {
 // ExplainWait says what a deployment that is still in progress waits for.
 func ExplainWait(pending string, kept []string) state.Reason {
 	if len(kept) == 0 {
-		return plan.Reasonf(plan.ReasonWaiting, "waiting for %s, which changes with it", pending)
+		return plan.Reasonf(catalog.StackWaiting, "waiting for %s, which changes with it", pending)
 	}
-	return plan.Reasonf(plan.ReasonWaiting, "%s until %s is deployed", describeKept(kept), pending)
+	return plan.Reasonf(catalog.StackWaiting, "%s until %s is deployed", describeKept(kept), pending)
 }
 
 func describeKept(kept []string) string {

@@ -3,9 +3,9 @@ package ties
 import (
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
-	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/routes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -17,7 +17,7 @@ func isUndoneBySite(v *state.View, s *state.Stack) bool {
 	last, _ := deployment.Latest(s)
 	hasEnded := last.Kind == state.RolledBack || last.Kind == state.Stalled
 	isUndone := last.Kind == state.RolledBack || deployment.HasRolledBackAny(v, s)
-	isForSite := last.Reason.ID == plan.ReasonRouteErrors || last.Reason.Cause.Site != "" // a 503 lasts until the deadline
+	isForSite := last.Reason.ID == catalog.RouteErrors || last.Reason.Cause.Site != "" // a 503 lasts until the deadline
 	return hasEnded && isUndone && isForSite
 }
 
@@ -59,7 +59,7 @@ func failedWithoutSuccessor(v *state.View, s *state.Stack) (names []string) {
 func hasFailedNewService(v *state.View, s *state.Stack) bool {
 	own, _ := deployment.Latest(s)
 	hasFailed := own.Kind == state.RolledBack || own.Kind == state.Stalled
-	if !hasFailed || own.Reason.ID == plan.ReasonTied {
+	if !hasFailed || own.Reason.ID == catalog.StackTied {
 		return false
 	}
 	isNewStack := len(lookup.Release(v, s.Stable).Services) == 0

@@ -9,6 +9,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/data/workflow"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/lease"
 	"github.com/gitopsd/gitopsd/reconcile/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
@@ -206,7 +207,7 @@ func (p *planner) decide(s *Standby) state.Item {
 	undone := s.undoneRuns(p.v)
 	s.Failover.Loss, s.Failover.UndoRestore = manifest.Duration(s.Loss(p.v, p.now)), s.isBeforeRestore(p.v)
 	s.Failover.UndoneJobs = describeRuns(undone)
-	return slices.Concat(item, markUndone(p.v, s, undone), p.event(s, ReasonFailedOver, "%s", describeFailover(p.v, s)))
+	return slices.Concat(item, markUndone(p.v, s, undone), p.event(s, catalog.StandbyFailedOver, "%s", describeFailover(p.v, s)))
 }
 
 // stopUnlisted returns the changes that stop the users of the volumes that are no longer in Git, which no hold does.
@@ -217,7 +218,7 @@ func stopUnlisted(v *state.View, s *Standby) (item state.Item) {
 		isListed := appliedRelease(v, t.Value.Stack).Services[t.Value.Service] != ""
 		if !isListed && !s.Failover.FromLost && t.Value.Desired != state.DesiredStop {
 			t.Value.Desired = state.DesiredStop
-			t.Value.StopWhy = state.Reason{ID: ReasonHeld, Message: "stopped for the failover of " + s.Name()}
+			t.Value.StopWhy = state.Reason{ID: catalog.StandbyFailingOver, Message: "stopped for the failover of " + s.Name()}
 			item = append(item, state.Put(id, t.Version, t.Value))
 		}
 	}
@@ -228,7 +229,7 @@ func stopUnlisted(v *state.View, s *Standby) (item state.Item) {
 func (p *planner) abandon(s *Standby, why string) state.Item {
 	kind := s.Failover.kind()
 	s.Phase, s.Failover, s.Failure = Copying, Failover{}, why
-	return p.event(s, ReasonAbandoned, "the %s of %s was abandoned: %s", kind, s.Name(), why)
+	return p.event(s, catalog.StandbyAbandoned, "the %s of %s was abandoned: %s", kind, s.Name(), why)
 }
 
 func (f Failover) kind() string {

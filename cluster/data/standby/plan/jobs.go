@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/volumes"
 )
@@ -80,7 +81,7 @@ func markUndone(v *state.View, s *Standby, runs []state.Task) (item state.Item) 
 	for _, t := range runs {
 		message := fmt.Sprintf("the failover of %s may have undone its run for revision %s, which had not ended when the "+
 			"copy was made", s.Name(), t.Revision)
-		why := state.Reason{ID: volumes.ReasonJobUndone, Message: message}.
+		why := state.Reason{ID: catalog.JobUndone, Message: message}.
 			Advise("run `gitopsctl job run %s`, or `gitopsctl standby dismiss %[1]s` if nothing is missing", t.Key())
 		item = append(item, volumes.UndoneJobs.Set(t.Key(), volumes.UndoneJob{
 			Spec: t.Spec, Restart: t.Restart, Reason: why,

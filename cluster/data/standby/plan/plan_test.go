@@ -8,6 +8,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/data/workflow"
 	"github.com/gitopsd/gitopsd/cluster/disk/volumeid"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/lease"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -111,16 +112,16 @@ func (w *world) expect(phase Phase, reason string) {
 
 func TestFailoverWaitsForTheLeaseAndEndsItForGood(t *testing.T) {
 	w := newWorld(t)
-	w.expect(Copying, ReasonMissing)
+	w.expect(Copying, catalog.StandbyMissing)
 	taken := w.now.Wall
 	w.report(taken)
 	w.expect(Copying, "")
 	w.setGone(&state.Gone{Since: w.now.Log})
 	w.report(taken)
 	w.after(12 * time.Second)
-	w.expect(Preparing, ReasonHeld)
+	w.expect(Preparing, catalog.StandbyFailingOver)
 	w.after(time.Second)
-	w.expect(Installing, ReasonHeld)
+	w.expect(Installing, catalog.StandbyFailingOver)
 	if loss := w.standby().Failover.Loss.Std(); loss != 13*time.Second {
 		t.Errorf("the stated loss is %s, want 13s", loss)
 	}
@@ -134,10 +135,10 @@ func TestStaleCopyNeedsAnOperator(t *testing.T) {
 	w := newWorld(t)
 	w.report(w.now.Wall.Add(time.Hour)) // a clock that is ahead does not make a copy younger
 	w.after(2 * time.Minute)
-	w.expect(Copying, ReasonStale)
+	w.expect(Copying, catalog.StandbyStale)
 	w.setGone(&state.Gone{Since: w.now.Log})
 	w.after(time.Minute)
-	w.expect(Copying, ReasonAvailable)
+	w.expect(Copying, catalog.StandbyAvailable)
 	if _, _, err := RequestFailover(w.View(), w.now, api.StandbyRef{ID: w.standby().ID}, "admin"); err != nil {
 		t.Error(err)
 	}
@@ -149,7 +150,7 @@ func TestUserWithoutALeaseBlocksAFailover(t *testing.T) {
 	w.put(task("other", "unleased"))
 	w.setGone(&state.Gone{Since: w.now.Log})
 	w.after(20 * time.Second)
-	w.expect(Copying, ReasonBlocked)
+	w.expect(Copying, catalog.StandbyBlocked)
 	_, _, err := RequestFailover(w.View(), w.now, api.StandbyRef{ID: w.standby().ID}, "admin")
 	if api.KindOf(err) != api.Conflict {
 		t.Errorf("got %v, want a conflict", err)
@@ -161,7 +162,7 @@ func TestCopyOfALostNodeOutlivesItsStack(t *testing.T) {
 	w.report(w.now.Wall)
 	w.put(state.Set("shop", state.Stack{Name: "shop", Removing: true}))
 	w.setGone(&state.Gone{Since: w.now.Log})
-	w.expect(Copying, ReasonAvailable)
+	w.expect(Copying, catalog.StandbyAvailable)
 	w.setGone(nil)
 	w.expect(Dropping, "")
 	if w.report(time.Time{}); w.View().Records.Len() > 0 {
@@ -217,7 +218,7 @@ func TestFailoverDoesNotUndoARestoreUnasked(t *testing.T) {
 	op, _ := workflow.Operations.Get(w.View(), "restore")
 	w.put(workflow.Operations.Delete("restore", op.Version))
 	w.after(20 * time.Second)
-	w.expect(Copying, ReasonStale)
+	w.expect(Copying, catalog.StandbyStale)
 
 	ref := api.StandbyRef{ID: w.standby().ID}
 	if _, _, err := RequestFailover(w.View(), w.now, ref, "admin"); api.KindOf(err) != api.Conflict {
@@ -230,7 +231,7 @@ func TestFailoverDoesNotUndoARestoreUnasked(t *testing.T) {
 	}
 	w.put(change)
 	w.report(taken)
-	w.expect(Installing, ReasonHeld)
+	w.expect(Installing, catalog.StandbyFailingOver)
 	if text := describeFailover(w.View(), new(w.standby())); !strings.Contains(text, "undid a restore") {
 		t.Errorf("%q does not mention the restore", text)
 	}
@@ -242,14 +243,14 @@ func TestPassAfterARestoreIsCurrent(t *testing.T) {
 	w.restore("the snapshot is damaged")
 	w.expect(Copying, "")
 	w.restore("")
-	w.expect(Copying, ReasonStale)
+	w.expect(Copying, catalog.StandbyStale)
 	s := w.standby()
 	w.put(Reports.OnNode("n2").Set(s.ID, Report{
 		Phase: s.Phase, Since: s.Since, Copy: Copy{Taken: w.now.Wall, Restored: s.LastRestore(w.View())},
 	}))
 	w.expect(Copying, "")
 	w.setGone(&state.Gone{Since: w.now.Log})
-	w.expect(Preparing, ReasonHeld)
+	w.expect(Preparing, catalog.StandbyFailingOver)
 }
 
 func TestUnreadableStandbyIsNotReplaced(t *testing.T) {
@@ -271,11 +272,11 @@ func TestRestoreOnALostNodeDoesNotBlockAFailover(t *testing.T) {
 		Parts: []workflow.Part{{Node: "n1", Volumes: w.standby().Volumes}},
 	}
 	w.put(workflow.Operations.Set("restore", restore))
-	w.expect(Copying, ReasonBlocked)
+	w.expect(Copying, catalog.StandbyBlocked)
 	w.setGone(&state.Gone{Since: w.now.Log})
 	w.report(taken)
 	w.after(13 * time.Second)
-	w.expect(Installing, ReasonHeld)
+	w.expect(Installing, catalog.StandbyFailingOver)
 
 	restore.Phase = workflow.Cleaning
 	w.put(workflow.Operations.Set("restore", restore), state.Set(oldTask, state.Report{Phase: state.PhaseGone}))
@@ -299,10 +300,10 @@ func TestCopyOfMissingDataIsKeptAndNotGivenUpUnasked(t *testing.T) {
 	w.put(volumeid.Put(s.Volumes[0], 0, volumeid.Identity{ID: "a", Problem: "it does not exist"}),
 		state.Set("n2", state.Node{Name: "n2", Availability: state.Drained}), state.Set("n3", state.Node{Name: "n3"}))
 	w.after(time.Second)
-	w.expect(Copying, ReasonBlocked)
+	w.expect(Copying, catalog.StandbyBlocked)
 	w.put(state.Set("n2", state.Node{Name: "n2"}))
 	w.after(time.Second)
-	w.expect(Copying, ReasonAvailable)
+	w.expect(Copying, catalog.StandbyAvailable)
 	if err := GuardLastCopy(w.View(), forget); api.KindOf(err) != api.Conflict {
 		t.Errorf("got %v, want a conflict", err)
 	}
@@ -336,7 +337,7 @@ func TestCopyOfALostNodeOutlivesOneForgottenVolume(t *testing.T) {
 	}
 	w.put(state.Delete[state.Volume]("n1/volume/wal", added))
 	w.after(time.Second)
-	w.expect(Copying, ReasonBlocked)
+	w.expect(Copying, catalog.StandbyBlocked)
 	if n := Notices(w.View(), w.now)[0]; !strings.Contains(n.Action, "volume forget n1/volume/pg") {
 		t.Errorf("%+v does not say how to get a new standby", n)
 	}
@@ -387,13 +388,13 @@ func TestCopyMovesToANodeWithRoomBeforeTheOldOneIsDropped(t *testing.T) {
 	w.reportOn("n2", Report{Copy: old, Error: "full", Failures: maxFailures - 1, NoSpace: true})
 	w.expectCopy("n2", "")
 	w.reportOn("n2", Report{Copy: old, Error: "maxPause", Failures: maxFailures})
-	if w.expectCopy("n2", ReasonFailing); w.on("n3").ID != "" {
+	if w.expectCopy("n2", catalog.StandbyFailing); w.on("n3").ID != "" {
 		t.Error("the copy moves although its node has room")
 	}
 	w.reportOn("n2", Report{Copy: old, Error: "full", Failures: maxFailures, NoSpace: true})
 	for _, node := range []string{"n3", "n4", "n4"} { // the last node keeps trying
 		w.reportOn(node, Report{Error: "full", Failures: maxFailures, NoSpace: true})
-		w.expectCopy("n2", ReasonFailing)
+		w.expectCopy("n2", catalog.StandbyFailing)
 	}
 	w.reportOn("n4", Report{Copy: old})
 	w.expectCopy("n4", "")
@@ -403,7 +404,7 @@ func TestDrainedCopyStaysUntilItsSuccessorIsComplete(t *testing.T) {
 	w := newRoomyWorld(t)
 	w.put(state.Set("n2", state.Node{Name: "n2", Availability: state.Drained}))
 	w.after(0)
-	w.expectCopy("n2", ReasonBlocked)
+	w.expectCopy("n2", catalog.StandbyBlocked)
 	w.reportOn("n3", Report{Copy: Copy{Taken: w.now.Wall}})
 	w.expectCopy("n3", "")
 }
@@ -445,7 +446,7 @@ func TestStandbyWarnsWithFewerThanThreeServers(t *testing.T) {
 }
 
 func TestLastCopyOutlivesAPruneButNotARemoval(t *testing.T) {
-	for why, want := range map[string]Phase{plan.ReasonPruned: Copying, reasonByOperator: Dropping} {
+	for why, want := range map[string]Phase{catalog.ReasonPrune: Copying, reasonByOperator: Dropping} {
 		w := newWorld(t)
 		w.report(w.now.Wall)
 		vol := w.standby().Volumes[0]
@@ -464,7 +465,7 @@ func TestOnlyALostNodeIsSaidToReturn(t *testing.T) {
 		s.Phase = Retiring
 		w.put(state.Set("n1", state.Node{Name: "n1", Gone: gone}))
 		got := s.notice(w.View(), w.now)
-		if got.ID != ReasonFailedOver || strings.Contains(got.Message, "when it returns") != (gone != nil) {
+		if got.ID != catalog.StandbyFailedOver || strings.Contains(got.Message, "when it returns") != (gone != nil) {
 			t.Errorf("gone %v: got %v", gone, got)
 		}
 	}

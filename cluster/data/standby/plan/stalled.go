@@ -6,6 +6,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/data/workflow"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -25,7 +26,7 @@ const stuckTime = 40 * time.Second
 // escalate makes the notice of a failover critical that has held its services for too long.
 func (s *Standby) escalate(n api.Notice, now plan.Now) api.Notice {
 	isHolding := s.Phase == Installing || s.Phase == Preparing && !s.Failover.FromLost
-	if !isHolding || n.ID != ReasonHeld || n.Severity == api.SeverityCritical || now.Log.Sub(s.Since) < stuckTime {
+	if !isHolding || n.ID != catalog.StandbyFailingOver || n.Severity == api.SeverityCritical || now.Log.Sub(s.Since) < stuckTime {
 		return n
 	}
 	n.Severity = api.SeverityCritical
@@ -46,7 +47,7 @@ func (s *Standby) stalledNotice(v *state.View) api.Notice {
 			action += ", or restore a backup with `gitopsctl volume restore " + s.Stack + " --node-lost`"
 		}
 	}
-	n := noticef(ReasonHeld, action+", or give up the copy with "+forgetCommands(s.Volumes.On(s.To)),
+	n := noticef(catalog.StandbyFailingOver, action+", or give up the copy with "+forgetCommands(s.Volumes.On(s.To)),
 		"%s is stopped, because %s cannot put its standby copy in place: %s; the old data is still on %s",
 		s.Name(), to, cause, v.NodeName(s.From()))
 	n.Severity = api.SeverityCritical

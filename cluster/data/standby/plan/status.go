@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -16,16 +17,7 @@ import (
 
 // The reasons of concerns, events and holds.
 const (
-	ReasonMissing      = "standby.missing"
-	ReasonStale        = "standby.stale"
-	ReasonFailing      = "standby.failing"
-	ReasonBlocked      = "standby.blocked"
-	ReasonAvailable    = "standby.available"
-	ReasonHeld         = api.ReasonFailingOver
-	ReasonAbandoned    = "standby.abandoned"
-	ReasonFailedOver   = "standby.failed-over"
 	ReasonSwitchedOver = "standby.switched-over"
-	ReasonCleanup      = "standby.cleanup"
 )
 
 // Status describes the standbys, apart from successors and those that are being deleted.
@@ -109,7 +101,7 @@ func Notices(v *state.View, now plan.Now) (all []api.Notice) {
 		}
 		for _, service := range state.Keys(policiesOf(v, stack)) {
 			if key := state.ServiceKey(stack, service); !covered[key] {
-				n := noticef(ReasonMissing, "", "%s has no standby copy: it has no local data to copy yet", key)
+				n := noticef(catalog.StandbyMissing, "", "%s has no standby copy: it has no local data to copy yet", key)
 				n.Stack, n.Service = stack, service
 				all = append(all, n)
 			}
@@ -132,7 +124,7 @@ func (s *Standby) notice(v *state.View, now plan.Now) api.Notice {
 	}
 	switch {
 	case (s.Phase == Dropping || st.State == api.StandbyFailedOver) && cause != "":
-		return noticef(ReasonCleanup, "", "%s cannot clean up after the standby of %s%s",
+		return noticef(catalog.StandbyCleanup, "", "%s cannot clean up after the standby of %s%s",
 			v.NodeName(s.Worker()), name, cause)
 	case s.Phase == Retiring || s.Phase == Retired:
 		return s.retirementNotice(v, &st)
@@ -144,9 +136,9 @@ func (s *Standby) notice(v *state.View, now plan.Now) api.Notice {
 		if s.Phase == CatchingUp && s.Progress(v).Done {
 			cause = " when its running jobs, its backups and its disruption budget allow"
 		}
-		return noticef(ReasonHeld, "", "%s is switching over from %s to %s%s", name, st.From, st.To, cause)
+		return noticef(catalog.StandbyFailingOver, "", "%s is switching over from %s to %s%s", name, st.From, st.To, cause)
 	case st.State == api.StandbyFailingOver:
-		n := noticef(ReasonHeld, "", "%s is failing over from %s to %s%s", name, st.From, st.To, cause)
+		n := noticef(catalog.StandbyFailingOver, "", "%s is failing over from %s to %s%s", name, st.From, st.To, cause)
 		n.Severity = api.SeverityError
 		return n
 	}
@@ -159,14 +151,14 @@ func (s *Standby) retirementNotice(v *state.View, st *api.Standby) api.Notice {
 	case s.Phase == Retiring && st.Switch && !st.FromLost:
 		return api.Notice{}
 	case s.Phase == Retiring && !st.FromLost:
-		return noticef(ReasonFailedOver, "", "%s; %s is setting its old data aside", describeFailover(v, s), st.From)
+		return noticef(catalog.StandbyFailedOver, "", "%s; %s is setting its old data aside", describeFailover(v, s), st.From)
 	case s.Phase == Retiring:
-		return noticef(ReasonFailedOver, "", "%s; %s keeps its old data aside when it returns", describeFailover(v, s), st.From)
+		return noticef(catalog.StandbyFailedOver, "", "%s; %s keeps its old data aside when it returns", describeFailover(v, s), st.From)
 	case len(st.OldData) == 0:
-		return noticef(ReasonFailedOver, "to end this warning, run `gitopsctl standby discard "+s.ID+"`",
+		return noticef(catalog.StandbyFailedOver, "to end this warning, run `gitopsctl standby discard "+s.ID+"`",
 			"%s; %s did not find the old data, which is at the volume's path if its disk returns", describeFailover(v, s), st.From)
 	}
-	return noticef(ReasonFailedOver, "when you no longer need it, run `gitopsctl standby discard "+s.ID+"`",
+	return noticef(catalog.StandbyFailedOver, "when you no longer need it, run `gitopsctl standby discard "+s.ID+"`",
 		"%s; the old data is on %s in %s", describeFailover(v, s), st.From, state.ListSome(st.OldData))
 }
 
@@ -175,23 +167,23 @@ func (s *Standby) copyNotice(v *state.View, now plan.Now, st *api.Standby, cause
 	name := s.Name()
 	switch {
 	case st.State == api.StandbyMissing:
-		return noticef(ReasonMissing, s.adviseWithoutCopy(v, st), "%s has no standby copy%s", name, cause)
+		return noticef(catalog.StandbyMissing, s.adviseWithoutCopy(v, st), "%s has no standby copy%s", name, cause)
 	case st.State == api.StandbyBlocked:
 		return s.blockedNotice(v, st, cause)
 	case st.CanSwitch && s.Failure != "" && isDrained(v, s.From()):
-		return noticef(ReasonAbandoned, "to run it there meanwhile, run `gitopsctl node resume "+st.From+"`",
+		return noticef(catalog.StandbyAbandoned, "to run it there meanwhile, run `gitopsctl node resume "+st.From+"`",
 			"%s has not switched over from the drained node %s, and will try again: %s", name, st.From, s.Failure)
 	case st.BeforeRestore && st.FromLost:
-		return noticef(ReasonStale, s.adviseWithoutCopy(v, st)+"; to undo the restore instead, run `gitopsctl failover "+name+"`",
+		return noticef(catalog.StandbyStale, s.adviseWithoutCopy(v, st)+"; to undo the restore instead, run `gitopsctl failover "+name+"`",
 			"%s does not fail over by itself: %s", name, beforeRestore)
 	case st.BeforeRestore:
-		return noticef(ReasonStale, "", "%s needs a new standby pass%s", name, cause)
+		return noticef(catalog.StandbyStale, "", "%s needs a new standby pass%s", name, cause)
 	case st.FromLost || st.FromMissing:
 		return s.availableNotice(v, now, st)
 	case st.State == api.StandbyStale:
-		return noticef(ReasonStale, "", "the standby copy of %s on %s is older than %s%s", name, st.To, s.Policy.MaxAge, cause)
+		return noticef(catalog.StandbyStale, "", "the standby copy of %s on %s is older than %s%s", name, st.To, s.Policy.MaxAge, cause)
 	case s.Progress(v).Failures >= maxFailures:
-		return noticef(ReasonFailing, "", "the last passes of %s to %s have failed, so a failover would lose %s of writes%s",
+		return noticef(catalog.StandbyFailing, "", "the last passes of %s to %s have failed, so a failover would lose %s of writes%s",
 			name, st.To, countSeconds(st.Loss), cause)
 	}
 	return api.Notice{}
@@ -217,7 +209,7 @@ func (s *Standby) blockedNotice(v *state.View, st *api.Standby, cause string) ap
 		cause += ", and it gets no new standby while this one is the last copy of " + state.ListSome(namesOf(kept))
 		action = "bring that data back on " + st.From + ", or give it up with " + forgetCommands(kept)
 	}
-	return noticef(ReasonBlocked, action, "%s cannot fail over%s", s.Name(), cause)
+	return noticef(catalog.StandbyBlocked, action, "%s cannot fail over%s", s.Name(), cause)
 }
 
 // availableNotice offers the failover of a standby whose original is lost or missing.
@@ -232,7 +224,7 @@ func (s *Standby) availableNotice(v *state.View, now plan.Now, st *api.Standby) 
 		cause = ", perhaps also those of the job " + strings.Join(st.UndoneJobs, " and of ") + cause
 	}
 	action := "bring back " + st.From + " and its data to lose nothing, or run `gitopsctl failover " + s.Name() + "`"
-	return noticef(ReasonAvailable, action, "%s has a standby copy on %s that lacks at most %s of writes%s",
+	return noticef(catalog.StandbyAvailable, action, "%s has a standby copy on %s that lacks at most %s of writes%s",
 		s.Name(), st.To, countSeconds(st.Loss), cause)
 }
 

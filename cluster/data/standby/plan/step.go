@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/data/workflow"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
@@ -267,7 +268,7 @@ func syncHolds(v *state.View, s *Standby) (item state.Item) {
 	}
 	for _, stack := range state.Keys(want) {
 		name, hold := state.HoldName(stack, owner), want[stack]
-		hold.Reason = state.Reason{ID: ReasonHeld, Message: "stopped for the " + s.Failover.kind() + " of " + s.Name()}
+		hold.Reason = state.Reason{ID: catalog.StandbyFailingOver, Message: "stopped for the " + s.Failover.kind() + " of " + s.Name()}
 		if s.Phase == Installing && stack == s.Stack {
 			hold.Volumes = nil
 			for _, vol := range s.Volumes.On(s.To) {

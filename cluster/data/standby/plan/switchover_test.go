@@ -7,6 +7,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/data/workflow"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/operate"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -87,7 +88,7 @@ func TestDrainSwitchesOverAndReversesTheCopy(t *testing.T) {
 	}
 	w.reportOn("n1", Report{Copy: Copy{Taken: w.now.Wall}})
 	w.after(maintenanceTime - time.Second)
-	if w.expectCopy("n1", ReasonBlocked); w.on("n3").ID != "" {
+	if w.expectCopy("n1", catalog.StandbyBlocked); w.on("n3").ID != "" {
 		t.Error("a full copy is made during the maintenance")
 	}
 	if w.after(time.Second); w.on("n3").ID == "" {
@@ -101,7 +102,7 @@ func TestFailedLastPassKeepsTheOriginal(t *testing.T) {
 	w.setTaskPhase(oldTask, state.PhaseGone)
 	w.reportOn("n2", Report{Copy: Copy{Taken: w.now.Wall}, Error: "full"})
 	w.expectSwitch(id, Copying, false)
-	w.expectCopy("n2", ReasonAbandoned)
+	w.expectCopy("n2", catalog.StandbyAbandoned)
 	w.after(switchRetryDelay)
 	w.expectSwitch(id, CatchingUp, true)
 	w.setAvailability("n1", state.Active)
@@ -212,7 +213,7 @@ func TestFailoverNamesTheJobsThatItUndoes(t *testing.T) {
 	undone := func() (names string) {
 		st, _ := status.OfStack(w.View(), "shop")
 		for _, svc := range st.Services {
-			if svc.Reason.ID == volumes.ReasonJobUndone && svc.Health == status.Degraded {
+			if svc.Reason.ID == catalog.JobUndone && svc.Health == status.Degraded {
 				names += svc.Name + " "
 			}
 		}
