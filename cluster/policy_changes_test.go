@@ -9,7 +9,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/api/report"
 	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
-	"github.com/gitopsd/gitopsd/fixtures/scenario"
+	"github.com/gitopsd/gitopsd/fixtures/kit/scenario"
 	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"

@@ -21,8 +21,8 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/store/blob"
 	"github.com/gitopsd/gitopsd/cluster/store/seal"
 	"github.com/gitopsd/gitopsd/cluster/worker"
-	"github.com/gitopsd/gitopsd/fixtures/scenario"
-	"github.com/gitopsd/gitopsd/fixtures/wait"
+	"github.com/gitopsd/gitopsd/fixtures/kit/scenario"
+	"github.com/gitopsd/gitopsd/fixtures/kit/wait"
 	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
@@ -32,7 +32,7 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// hub is where the sources of a test are: revisions of stacks in the language of fixtures/scenario, revisions of policy as files.
+// hub is where the sources of a test are: revisions of stacks in the language of fixtures/kit/scenario, revisions of policy as files.
 type hub struct {
 	mu    sync.Mutex
 	heads map[string]revision

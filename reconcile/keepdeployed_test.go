@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/gitopsd/gitopsd/fixtures/scenario"
+	"github.com/gitopsd/gitopsd/fixtures/kit/scenario"
 	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/compat"
 	"github.com/gitopsd/gitopsd/reconcile/state"

@@ -13,7 +13,7 @@ import (
 
 	"github.com/cockroachdb/datadriven"
 
-	"github.com/gitopsd/gitopsd/fixtures/scenario"
+	"github.com/gitopsd/gitopsd/fixtures/kit/scenario"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/autoscale"
@@ -35,7 +35,7 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// Each file is one situation. A revision is written in the language of fixtures/scenario. Commands:
+// Each file is one situation. A revision is written in the language of fixtures/kit/scenario. Commands:
 //
 //	node NAME [memory=N] [block=CIDR] [platform=P] [worker] [label=K:V]    a node joins
 //	available NODE drain|pause|active     a person's word

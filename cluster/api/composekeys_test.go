@@ -4,7 +4,7 @@ import (
 	"encoding/json"
 	"testing"
 
-	"github.com/gitopsd/gitopsd/fixtures/golden"
+	"github.com/gitopsd/gitopsd/fixtures/kit/golden"
 )
 
 func TestWebUIHasTheComposeKeys(t *testing.T) {

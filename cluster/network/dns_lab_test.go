@@ -13,7 +13,7 @@ import (
 	"github.com/miekg/dns"
 
 	"github.com/gitopsd/gitopsd/cluster/keeper/names"
-	"github.com/gitopsd/gitopsd/fixtures/wait"
+	"github.com/gitopsd/gitopsd/fixtures/kit/wait"
 )
 
 // resolveOn returns the first address of a name, or "" without an answer.

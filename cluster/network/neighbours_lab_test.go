@@ -14,7 +14,7 @@ import (
 	"github.com/miekg/dns"
 
 	"github.com/gitopsd/gitopsd/cluster/keeper/names"
-	"github.com/gitopsd/gitopsd/fixtures/wait"
+	"github.com/gitopsd/gitopsd/fixtures/kit/wait"
 )
 
 func TestLabBesideFirewalls(t *testing.T) {

@@ -29,7 +29,7 @@ import (
 	"golang.zx2c4.com/wireguard/wgctrl/wgtypes"
 
 	"github.com/gitopsd/gitopsd/cluster/keeper/tunnel"
-	"github.com/gitopsd/gitopsd/fixtures/wait"
+	"github.com/gitopsd/gitopsd/fixtures/kit/wait"
 )
 
 // In these tests each node is a process of its own, in a network namespace of its own; the test's own namespace is the network segment between them.

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/gitopsd/gitopsd/cluster/keeper/names"
-	"github.com/gitopsd/gitopsd/fixtures/wait"
+	"github.com/gitopsd/gitopsd/fixtures/kit/wait"
 )
 
 // labFirewall checks filters without waiting for timeouts: the kernel delivers or drops a datagram

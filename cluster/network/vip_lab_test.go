@@ -15,7 +15,7 @@ import (
 	"github.com/miekg/dns"
 
 	"github.com/gitopsd/gitopsd/cluster/keeper/names"
-	"github.com/gitopsd/gitopsd/fixtures/wait"
+	"github.com/gitopsd/gitopsd/fixtures/kit/wait"
 )
 
 func virtualIP(network, addr string, backends ...string) VirtualIP {

@@ -11,7 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/gitopsd/gitopsd/fixtures/wait"
+	"github.com/gitopsd/gitopsd/fixtures/kit/wait"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 

@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/gitopsd/gitopsd/fixtures/wait"
+	"github.com/gitopsd/gitopsd/fixtures/kit/wait"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/keeper/tasklog"
-	"github.com/gitopsd/gitopsd/fixtures/wait"
+	"github.com/gitopsd/gitopsd/fixtures/kit/wait"
 )
 
 // TestMain makes the test binary the keeper itself where it is called with a keeper's arguments: package sidecar has acted before this runs,

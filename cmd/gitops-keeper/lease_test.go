@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/keeper/lease"
-	"github.com/gitopsd/gitopsd/fixtures/wait"
+	"github.com/gitopsd/gitopsd/fixtures/kit/wait"
 )
 
 // TestLeaseOfAnAgentThatHangs has an agent renew the lease of a program, a keeper kill what has none, and then the agent stopped with SIGSTOP, and ended: the program is dead

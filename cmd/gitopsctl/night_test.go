@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/fixtures/golden"
-	"github.com/gitopsd/gitopsd/fixtures/wait"
+	"github.com/gitopsd/gitopsd/fixtures/kit/golden"
+	"github.com/gitopsd/gitopsd/fixtures/kit/wait"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 

@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/cmd/internal/reference"
-	"github.com/gitopsd/gitopsd/fixtures/golden"
+	"github.com/gitopsd/gitopsd/fixtures/kit/golden"
 )
 
 func newRoot() *cobra.Command {

@@ -14,7 +14,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cmd/internal/reference"
 	"github.com/gitopsd/gitopsd/cmd/internal/service"
-	"github.com/gitopsd/gitopsd/fixtures/golden"
+	"github.com/gitopsd/gitopsd/fixtures/kit/golden"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/fixtures/repo"
+	"github.com/gitopsd/gitopsd/fixtures/kit/repo"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	lists "github.com/gitopsd/gitopsd/fixtures/golden"
+	lists "github.com/gitopsd/gitopsd/fixtures/kit/golden"
 	"github.com/gitopsd/gitopsd/sync/internal/extension"
 	"github.com/gitopsd/gitopsd/sync/internal/settings"
 	"github.com/gitopsd/gitopsd/sync/internal/yamlfile"

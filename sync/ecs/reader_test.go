@@ -8,8 +8,8 @@ import (
 
 	"github.com/rogpeppe/go-internal/txtar"
 
-	"github.com/gitopsd/gitopsd/fixtures/golden"
-	"github.com/gitopsd/gitopsd/fixtures/rendertest"
+	"github.com/gitopsd/gitopsd/fixtures/kit/golden"
+	"github.com/gitopsd/gitopsd/fixtures/kit/rendertest"
 	"github.com/gitopsd/gitopsd/sync/internal/fields"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gitopsd/gitopsd/fixtures/repo"
+	"github.com/gitopsd/gitopsd/fixtures/kit/repo"
 )
 
 func mergeStore(t *testing.T) *Store {

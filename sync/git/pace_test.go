@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gitopsd/gitopsd/fixtures/wait"
+	"github.com/gitopsd/gitopsd/fixtures/kit/wait"
 )
 
 func TestPaceFollowsActivity(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/gitopsd/gitopsd/fixtures/rendertest"
+	"github.com/gitopsd/gitopsd/fixtures/kit/rendertest"
 )
 
 // TestEveryFieldOfTheAPIIsKnown sets each field that k8s.io/api declares for an accepted kind. A field that is not

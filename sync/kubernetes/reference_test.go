@@ -5,7 +5,7 @@ import (
 
 	"github.com/rogpeppe/go-internal/txtar"
 
-	"github.com/gitopsd/gitopsd/fixtures/golden"
+	"github.com/gitopsd/gitopsd/fixtures/kit/golden"
 	"github.com/gitopsd/gitopsd/sync/compose"
 	"github.com/gitopsd/gitopsd/sync/kubernetes"
 	"github.com/gitopsd/gitopsd/sync/render"

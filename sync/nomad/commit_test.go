@@ -7,7 +7,7 @@ import (
 
 	"github.com/rogpeppe/go-internal/txtar"
 
-	"github.com/gitopsd/gitopsd/fixtures/rendertest"
+	"github.com/gitopsd/gitopsd/fixtures/kit/rendertest"
 )
 
 func TestVariableFileOverridesTheCommit(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/gitopsd/gitopsd/fixtures/rendertest"
+	"github.com/gitopsd/gitopsd/fixtures/kit/rendertest"
 )
 
 // TestEveryFieldOfTheAPIIsKnown checks the fields that Nomad's API declares for a job. The reader must ask for each, or

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/gitopsd/gitopsd/fixtures/golden"
-	"github.com/gitopsd/gitopsd/fixtures/rendertest"
+	"github.com/gitopsd/gitopsd/fixtures/kit/golden"
+	"github.com/gitopsd/gitopsd/fixtures/kit/rendertest"
 	"github.com/gitopsd/gitopsd/sync/internal/fields"
 )
 

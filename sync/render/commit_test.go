@@ -7,7 +7,7 @@ import (
 	"testing/fstest"
 
 	"github.com/gitopsd/gitopsd/fixtures/conform/reader"
-	"github.com/gitopsd/gitopsd/fixtures/rendertest"
+	"github.com/gitopsd/gitopsd/fixtures/kit/rendertest"
 	"github.com/gitopsd/gitopsd/sync/compose"
 	"github.com/gitopsd/gitopsd/sync/kubernetes"
 	"github.com/gitopsd/gitopsd/sync/manifest"

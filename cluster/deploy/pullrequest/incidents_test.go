@@ -9,7 +9,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/api/report"
-	"github.com/gitopsd/gitopsd/fixtures/golden"
+	"github.com/gitopsd/gitopsd/fixtures/kit/golden"
 	"github.com/gitopsd/gitopsd/fixtures/sim"
 )
 

@@ -19,7 +19,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/gitopsd/gitopsd/cluster/disk/filetree"
-	"github.com/gitopsd/gitopsd/fixtures/wait"
+	"github.com/gitopsd/gitopsd/fixtures/kit/wait"
 )
 
 func must(t rapid.TB, errs ...error) {

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gitopsd/gitopsd/fixtures/wait"
+	"github.com/gitopsd/gitopsd/fixtures/kit/wait"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 

@@ -23,7 +23,7 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/gitopsd/gitopsd/cluster/runtime"
-	"github.com/gitopsd/gitopsd/fixtures/image"
+	"github.com/gitopsd/gitopsd/fixtures/kit/image"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 

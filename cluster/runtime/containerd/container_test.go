@@ -19,7 +19,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/keeper/tasklog"
 	"github.com/gitopsd/gitopsd/cluster/runtime"
-	"github.com/gitopsd/gitopsd/fixtures/image"
+	"github.com/gitopsd/gitopsd/fixtures/kit/image"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 

@@ -10,8 +10,8 @@ import (
 	"github.com/containerd/platforms"
 	"github.com/opencontainers/go-digest"
 
-	"github.com/gitopsd/gitopsd/fixtures/image"
-	"github.com/gitopsd/gitopsd/fixtures/registry"
+	"github.com/gitopsd/gitopsd/fixtures/kit/image"
+	"github.com/gitopsd/gitopsd/fixtures/kit/registry"
 )
 
 // A pull leaves out the blobs of layers that are already unpacked.

@@ -23,8 +23,8 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/gitopsd/gitopsd/cluster/runtime"
-	"github.com/gitopsd/gitopsd/fixtures/image"
-	"github.com/gitopsd/gitopsd/fixtures/registry"
+	"github.com/gitopsd/gitopsd/fixtures/kit/image"
+	"github.com/gitopsd/gitopsd/fixtures/kit/registry"
 )
 
 const password = "canary-secret-7f3a"

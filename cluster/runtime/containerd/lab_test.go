@@ -22,9 +22,9 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/keeper/tasklog"
 	"github.com/gitopsd/gitopsd/cluster/runtime"
 	conform "github.com/gitopsd/gitopsd/fixtures/conform/runtime"
-	"github.com/gitopsd/gitopsd/fixtures/image"
-	"github.com/gitopsd/gitopsd/fixtures/keeperlink"
-	"github.com/gitopsd/gitopsd/fixtures/wait"
+	"github.com/gitopsd/gitopsd/fixtures/kit/image"
+	"github.com/gitopsd/gitopsd/fixtures/kit/keeperlink"
+	"github.com/gitopsd/gitopsd/fixtures/kit/wait"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 

@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/gitopsd/gitopsd/fixtures/wait"
+	"github.com/gitopsd/gitopsd/fixtures/kit/wait"
 )
 
 // Each of these stops its nodes at the end, and time stands still after that: a goroutine that Run left behind fails it.

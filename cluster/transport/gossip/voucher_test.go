@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/keeper/vouch"
-	"github.com/gitopsd/gitopsd/fixtures/wait"
+	"github.com/gitopsd/gitopsd/fixtures/kit/wait"
 )
 
 type fakeHelper struct{ plan atomic.Pointer[vouch.Plan] }

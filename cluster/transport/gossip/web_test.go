@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gitopsd/gitopsd/fixtures/wait"
+	"github.com/gitopsd/gitopsd/fixtures/kit/wait"
 )
 
 // web joins the nodes of one process. Packets take a millisecond; each may be lost; links may be cut in each direction.

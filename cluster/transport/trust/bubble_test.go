@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/gitopsd/gitopsd/fixtures/bubble"
+	"github.com/gitopsd/gitopsd/fixtures/kit/bubble"
 )
 
 // A week of a server and two workers, with a rotation: certificates are renewed in time, and connections end with theirs and not before.

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/store"
-	"github.com/gitopsd/gitopsd/fixtures/wait"
+	"github.com/gitopsd/gitopsd/fixtures/kit/wait"
 )
 
 var _ store.Network = (*Network)(nil)

@@ -21,7 +21,7 @@ import (
 //	reply:   (EXIT-CODE | "timeout" | "failed") \0 END-OF-OUTPUT
 //
 // A helper spends nearly all its time waiting for a request, and an idle Go runtime costs 0.5 MB and three threads.
-// When linked with the flag of fixtures/keeperlink, the helper waits in entry_linux_*.s, before the runtime starts.
+// When linked with the flag of fixtures/kit/keeperlink, the helper waits in entry_linux_*.s, before the runtime starts.
 // Without that flag, as after `go install`, it works the same and waits in readFrame.
 
 const (

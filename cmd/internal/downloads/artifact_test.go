@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/gitopsd/gitopsd/fixtures/repo"
+	"github.com/gitopsd/gitopsd/fixtures/kit/repo"
 	"github.com/gitopsd/gitopsd/sync/render"
 )
 

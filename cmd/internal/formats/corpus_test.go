@@ -20,7 +20,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cmd/internal/formats"
 	"github.com/gitopsd/gitopsd/cmd/internal/onboard"
-	"github.com/gitopsd/gitopsd/fixtures/rendertest"
+	"github.com/gitopsd/gitopsd/fixtures/kit/rendertest"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 	"github.com/gitopsd/gitopsd/sync/render"
 )

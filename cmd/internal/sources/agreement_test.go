@@ -10,7 +10,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
 	"github.com/gitopsd/gitopsd/cmd/internal/formats"
-	"github.com/gitopsd/gitopsd/fixtures/repo"
+	"github.com/gitopsd/gitopsd/fixtures/kit/repo"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 	"github.com/gitopsd/gitopsd/sync/render"

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
-	"github.com/gitopsd/gitopsd/fixtures/repo"
+	"github.com/gitopsd/gitopsd/fixtures/kit/repo"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )

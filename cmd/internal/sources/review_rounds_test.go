@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/fixtures/repo"
+	"github.com/gitopsd/gitopsd/fixtures/kit/repo"
 )
 
 // stackEdits are allowed, warned about, denied, or do not render. Some only move the line of a finding.

@@ -10,7 +10,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/deploy/forge"
 	"github.com/gitopsd/gitopsd/cmd/internal/formats"
-	"github.com/gitopsd/gitopsd/fixtures/repo"
+	"github.com/gitopsd/gitopsd/fixtures/kit/repo"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/sync/git"
 	"github.com/gitopsd/gitopsd/sync/manifest"

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gitopsd/gitopsd/fixtures/wait"
+	"github.com/gitopsd/gitopsd/fixtures/kit/wait"
 )
 
 // A keeper of logs goes on while a container writes that could not be removed; that must not hold up a teardown.

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/gitopsd/gitopsd/cmd/internal/formats"
-	"github.com/gitopsd/gitopsd/fixtures/rendertest"
+	"github.com/gitopsd/gitopsd/fixtures/kit/rendertest"
 	"github.com/gitopsd/gitopsd/sync/compose"
 )
 

@@ -8,7 +8,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/api/report"
-	"github.com/gitopsd/gitopsd/fixtures/scenario"
+	"github.com/gitopsd/gitopsd/fixtures/kit/scenario"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
