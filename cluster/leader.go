@@ -12,6 +12,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/member/recovery"
 	"github.com/gitopsd/gitopsd/cluster/store"
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -173,7 +174,7 @@ func (l *leader) recordLeaderlessPeriod(ctx context.Context) error {
 	event := state.Set(state.EventKey(now.Log, 0), state.Event{
 		Time: now.Wall.UTC(), Kind: "standstill", Actor: "leader",
 		Reason: state.Reason{
-			ID: state.ReasonStandstill,
+			ID: catalog.ClusterStandstill,
 			Message: fmt.Sprintf("no leader for %s (or less, after a power cut or a jump of the clock); scheduling was paused, "+
 				"and tasks on running nodes continued", gap.Round(time.Second)),
 		},

@@ -17,6 +17,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/member/membership"
 	"github.com/gitopsd/gitopsd/cluster/transport/gossip"
 	"github.com/gitopsd/gitopsd/cluster/transport/trust"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -358,7 +359,7 @@ func TestAllWereOffForAWeek(t *testing.T) {
 			})
 		}
 		v := a.View()
-		if _, last, ok := v.Events.Last(); !ok || last.Value.Reason.ID != state.ReasonStandstill || !strings.Contains(last.Value.Reason.Message, "no leader for 168h0m") {
+		if _, last, ok := v.Events.Last(); !ok || last.Value.Reason.ID != catalog.ClusterStandstill || !strings.Contains(last.Value.Reason.Message, "no leader for 168h0m") {
 			t.Errorf("the last event is %+v", last.Value)
 		}
 		if late := w.wall().Sub(api.WallTime(v, v.At)); late.Abs() > time.Minute {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/status/journal"
 	"github.com/gitopsd/gitopsd/cluster/status/verdict"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -46,7 +47,7 @@ func incidentsOf(_ context.Context, r Reader, q IncidentQuery) (IncidentList, er
 	sees := func(stack, source string) bool { return r.caller.seesEvent(&state.Event{Stack: stack, Source: source}) }
 	includes := func(stack, source string) bool { return (q.Stack == "" || stack == q.Stack) && sees(stack, source) }
 	isOmitted := func(in Incident) bool {
-		isRelevant := includes(in.Stack, in.Source) || in.Reason == state.ReasonStandstill
+		isRelevant := includes(in.Stack, in.Source) || in.Reason == catalog.ClusterStandstill
 		return !isRelevant || in.EndedBefore(since) || in.EndedBefore(r.now().Add(-journal.Retention))
 	}
 	isForeign := func(e journal.Entry) bool { return e.Stack != "" && !sees(e.Stack, e.Source) }
@@ -81,7 +82,7 @@ func groupByCause(entries []journal.Entry, now time.Time) (all []Incident) {
 			e.Seconds += int(max(0, now.Sub(e.Latest)).Seconds())
 		}
 		isCause := func(in Incident) bool {
-			return in.Subject == e.CausedBy && (in.Severity.AtLeast(SeverityError) || in.Reason == state.ReasonStandstill)
+			return in.Subject == e.CausedBy && (in.Severity.AtLeast(SeverityError) || in.Reason == catalog.ClusterStandstill)
 		}
 		distance := func(in Incident) time.Duration {
 			return max(0, in.Began.Sub(e.Began), e.Began.Sub(cmp.Or(in.Ended, now)))

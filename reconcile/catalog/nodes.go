@@ -56,3 +56,7 @@ var nodeRows = map[string]Row{
 	RecordUnreadable:      {Alert: Usual},
 	RestorePending:        {Alert: Usual},
 }
+
+// ClusterStandstill is the ID of the event and the notification for a period without a leader. It has no row, because
+// no status shows it.
+const ClusterStandstill = "cluster.standstill"

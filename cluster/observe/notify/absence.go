@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -30,7 +31,7 @@ func (o *observation) addStandstills(v *state.View) {
 		at, _ := state.EventTime(key)
 		unsaved := minUnsavedTime + min(at.Sub(previous), maxUnsavedTime)
 		previous = at
-		if e.Value.Reason.ID != state.ReasonStandstill {
+		if e.Value.Reason.ID != catalog.ClusterStandstill {
 			continue
 		}
 		saved := api.WallTime(v, at.Add(-time.Nanosecond)) // log time has stood still since
@@ -40,7 +41,7 @@ func (o *observation) addStandstills(v *state.View) {
 			continue
 		}
 		o.standstills[len(o.standstills)-1].sequence = e.Version
-		why := state.Reason{ID: state.ReasonStandstill, Message: fmt.Sprintf(
+		why := state.Reason{ID: catalog.ClusterStandstill, Message: fmt.Sprintf(
 			"Until %s UTC, a majority of the servers was off or cut off, unless the clock has jumped. "+
 				"Nothing was deployed, backed up or reported meanwhile.", e.Value.Time.UTC().Format(time.DateTime))}
 		title := "the cluster had no leader for at least " + formatSpan(length.Truncate(time.Minute))

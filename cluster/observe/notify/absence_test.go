@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -17,7 +18,7 @@ func TestLongStandstillIsReportedOnce(t *testing.T) {
 		standStill := func(d time.Duration) {
 			lag += d
 			c.apply(state.Set(state.EventKey(time.Now(), 0), state.Event{
-				Time: time.Now().Add(lag), Kind: "standstill", Reason: state.Reason{ID: state.ReasonStandstill},
+				Time: time.Now().Add(lag), Kind: "standstill", Reason: state.Reason{ID: catalog.ClusterStandstill},
 			}))
 		}
 		standStill(0)

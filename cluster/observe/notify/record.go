@@ -84,7 +84,7 @@ func Record(stored, v *state.View, e api.Evidence, logTime time.Time) ([]state.I
 
 // isError reports whether the notification of an entry is an error, and not a warning.
 func isError(e *journal.Entry) bool {
-	return e.Severity != api.SeverityWarning && e.Reason != state.ReasonStandstill
+	return e.Severity != api.SeverityWarning && e.Reason != catalog.ClusterStandstill
 }
 
 // entryOf describes a concern. Its notification decides whether it is an error or a warning.

@@ -214,7 +214,7 @@ func TestStandstillWithoutABootIsGray(t *testing.T) {
 	put(start, state.Event{Time: start})
 	off := recordStory(t, s, start, "well", "well")
 	back := off.Add(time.Hour)
-	put(off, state.Event{Time: back, Kind: "standstill", Reason: state.Reason{ID: state.ReasonStandstill}})
+	put(off, state.Event{Time: back, Kind: "standstill", Reason: state.Reason{ID: catalog.ClusterStandstill}})
 	v := *s.View()
 	v.Format = recordFormat
 	items, _ := Record(&v, &v, shopWith("well", back), off)
@@ -264,7 +264,7 @@ func TestPowerCutOfOneOfSeveralNodesIsAnOutage(t *testing.T) {
 	put(start, nodeBack, state.Set("n2", state.Node{Name: "n2"}), state.Set(state.EventKey(start, 0), state.Event{Time: start}))
 	off := recordStory(t, s, start, "oom", "well")
 	back := off.Add(2 * time.Minute)
-	standstill := state.Event{Time: back, Kind: "standstill", Reason: state.Reason{ID: state.ReasonStandstill}}
+	standstill := state.Event{Time: back, Kind: "standstill", Reason: state.Reason{ID: catalog.ClusterStandstill}}
 	put(off, state.Set("n1", state.Node{Name: "n1", Booted: off}), state.Set(state.EventKey(off, 0), standstill))
 	for i, conditions := range []string{"starting", "well"} {
 		v, since := *s.View(), time.Duration(i)*time.Second

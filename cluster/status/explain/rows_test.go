@@ -50,10 +50,13 @@ func TestEachReasonHasARow(t *testing.T) {
 	}
 }
 
-func TestEachReasonHasOneConstant(t *testing.T) {
-	definition := regexp.MustCompile(`(?m)^(?:const |\t)[rR]eason\w* += "(.+?)"`)
+func TestEachIDIsDeclaredOnceAndUsed(t *testing.T) {
+	declaration := regexp.MustCompile(`(?m)^\t(\w+) += "(.+?)"`)
+	copied := regexp.MustCompile(`(?m)(?:^(?:const |\t)[rR]eason\w* += |\bID(?::| ==| !=) |Reasonf\()"(.+?)"`)
+	use := regexp.MustCompile(`\bcatalog\.(\w+)`)
 	tree := os.DirFS("../../..")
-	defined := map[string]string{}
+	var declared []string
+	isUsed := map[string]bool{}
 	err := fs.WalkDir(tree, ".", func(name string, entry fs.DirEntry, err error) error {
 		switch {
 		case err != nil:
@@ -64,16 +67,28 @@ func TestEachReasonHasOneConstant(t *testing.T) {
 			return nil
 		}
 		text, err := fs.ReadFile(tree, name)
-		for _, match := range definition.FindAllStringSubmatch(string(text), -1) {
-			id := match[1]
-			if defined[id] != "" && slices.Contains(catalog.IDs(), id) {
-				t.Errorf("%s and %s both define %q; move it to reconcile/state/reasons.go", defined[id], name, id)
+		if strings.HasPrefix(name, "reconcile/catalog/") {
+			for _, match := range declaration.FindAllStringSubmatch(string(text), -1) {
+				declared = append(declared, match[1])
 			}
-			defined[id] = name
+			return err
+		}
+		for _, match := range copied.FindAllStringSubmatch(string(text), -1) {
+			if slices.Contains(catalog.IDs(), match[1]) {
+				t.Errorf("%s spells out %q; use its constant in reconcile/catalog", name, match[1])
+			}
+		}
+		for _, match := range use.FindAllStringSubmatch(string(text), -1) {
+			isUsed[match[1]] = true
 		}
 		return err
 	})
-	if err != nil || len(defined) < len(withoutRows) {
-		t.Fatalf("found %d constants: %v", len(defined), err)
+	if err != nil || len(declared) < len(withoutRows) {
+		t.Fatalf("found %d constants: %v", len(declared), err)
+	}
+	for _, name := range declared {
+		if !isUsed[name] {
+			t.Errorf("nothing gives catalog.%s", name)
+		}
 	}
 }
