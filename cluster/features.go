@@ -11,6 +11,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/data/writtenfiles"
 	"github.com/gitopsd/gitopsd/cluster/deploy/diff"
 	"github.com/gitopsd/gitopsd/cluster/deploy/localsource"
+	"github.com/gitopsd/gitopsd/cluster/deploy/measure"
 	"github.com/gitopsd/gitopsd/cluster/deploy/sitecheck"
 	"github.com/gitopsd/gitopsd/cluster/member/membership"
 	"github.com/gitopsd/gitopsd/cluster/observe/diskspace"
@@ -24,9 +25,12 @@ import (
 func (n *Node) Host() feature.Host {
 	return feature.Host{
 		State: nodeState{n}, ID: n.cfg.ID, Backend: n, Fresh: n, Live: n, Planner: n,
-		Peers: n.peers, Secrets: n.secrets, Blobs: n.cfg.Blobs, Worker: n.worker, Meter: n.meter, Logger: n.log,
+		Peers: n.peers, Secrets: n.secrets, Blobs: n.cfg.Blobs, Worker: n.worker, Logger: n.log,
 	}
 }
+
+// Meter returns what measures tasks for rollouts and autoscaling.
+func (n *Node) Meter() *measure.Meter { return n.meter }
 
 // BuiltinFeatures returns the features that need only a [feature.Host], for [Node.Add]. List a new feature here, so
 // that its package can be internal.

@@ -1,5 +1,5 @@
-// Package runtime defines what a node needs from its container runtime. cluster/runtime/containerd implements it, and the
-// worker uses it.
+// Package runtime defines what a node needs from its container runtime. Its subpackage containerd implements
+// it, and the worker uses it.
 package runtime
 
 import (

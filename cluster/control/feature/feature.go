@@ -13,7 +13,6 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/control/peer"
 	"github.com/gitopsd/gitopsd/cluster/control/vault"
-	"github.com/gitopsd/gitopsd/cluster/deploy/measure"
 	"github.com/gitopsd/gitopsd/cluster/store/blob"
 	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -31,7 +30,6 @@ type Host struct {
 	Secrets *vault.Vault
 	Blobs   *blob.Store
 	Worker  *worker.Worker
-	Meter   *measure.Meter
 	Logger  *slog.Logger
 }
 

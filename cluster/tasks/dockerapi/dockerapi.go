@@ -14,7 +14,6 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
-	"github.com/gitopsd/gitopsd/cluster/observe/monitor"
 )
 
 // Keeper controls the process that runs package fdstore in [Config.Dir].
@@ -25,18 +24,18 @@ type Keeper interface {
 	Stop(context.Context) error
 }
 
-// Config locates the sockets.
+// Config locates the sockets, and has what the API answers with.
 type Config struct {
 	HostSocket string
 	Dir        string // for the sockets of tasks
 	Keeper     Keeper
 	Version    string // of gitopsd
+	Stats      func(context.Context, api.StatsQuery) api.Stats
 }
 
 type server struct {
 	feature.Host
 	cfg      Config
-	stats    func(context.Context, api.StatsQuery) api.Stats
 	requests chan socketRequest
 	clients  sync.Map // task ID to *client
 
@@ -50,7 +49,6 @@ func newServer(host feature.Host, cfg Config) *server {
 	return &server{
 		Host:      host,
 		cfg:       cfg,
-		stats:     func(ctx context.Context, q api.StatsQuery) api.Stats { return monitor.Stats(ctx, host, q) },
 		requests:  make(chan socketRequest),
 		snapshots: map[scope]*snapshot{},
 	}

@@ -108,7 +108,7 @@ func newFixture(t *testing.T) *fixture {
 		f.setTask(stack, 1, state.DesiredRun, state.PhaseRunning)
 	}
 	f.client = &client{server: newServer(feature.Host{State: f, Live: f, ID: "n1"}, Config{}), task: "proxy/web.1.1"}
-	f.client.stats = func(context.Context, api.StatsQuery) api.Stats {
+	f.client.cfg.Stats = func(context.Context, api.StatsQuery) api.Stats {
 		return api.Stats{Containers: []api.ContainerStats{{Container: "web", CPUSeconds: 2}}}
 	}
 	server := httptest.NewServer(f.client.handler(t.Context()))

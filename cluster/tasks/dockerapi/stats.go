@@ -48,7 +48,7 @@ func (r *request) streamStats() error {
 func (r *request) sample(c *instance) (*container.StatsResponse, error) {
 	out := &container.StatsResponse{ID: c.id, Name: "/" + c.name, OSType: "linux"}
 	node := r.node(c.task.Node)
-	stats := r.client.stats(r.Context(), api.StatsQuery{Task: c.task.ID})
+	stats := r.client.cfg.Stats(r.Context(), api.StatsQuery{Task: c.task.ID})
 	if cause := stats.Errors[node.name]; cause != "" {
 		return nil, fmt.Errorf("read the stats of %s on node %s: %s", c.name, node.name, cause)
 	}

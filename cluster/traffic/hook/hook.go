@@ -18,7 +18,6 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/cluster/internal/clip"
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
-	"github.com/gitopsd/gitopsd/cluster/observe/notify"
 	"github.com/gitopsd/gitopsd/cluster/traffic/address"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -58,11 +57,15 @@ type delivery struct {
 type service struct {
 	feature.Host
 	command Command
+	post    Poster
 }
 
+// Poster makes one attempt to send signed JSON to a webhook.
+type Poster func(ctx context.Context, to api.NotifyCredentials, body []byte) error
+
 // New returns the feature. It is idle until a hook is set.
-func New(host feature.Host, command Command) feature.Feature {
-	s := service{host, command}
+func New(host feature.Host, command Command, post Poster) feature.Feature {
+	s := service{host, command, post}
 	return feature.Feature{
 		Controllers: []control.Controller{control.OnLeader("hook", s.run)},
 		Operations:  []feature.Operation{feature.On(api.HookSet, s.set), feature.On(api.HookRemove, remove)},
@@ -243,7 +246,7 @@ func (s service) call(ctx context.Context, hook definition, m api.HookMessage) e
 	if err := s.Secrets.OpenJSON(secretName, &credentials); err != nil {
 		return fmt.Errorf("read the credentials: %w", err)
 	}
-	return notify.PostSigned(ctx, credentials, manifest.Canonical(m))
+	return s.post(ctx, credentials, manifest.Canonical(m))
 }
 
 func (s service) notices(v *state.View) (all []api.Notice) {

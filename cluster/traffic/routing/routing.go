@@ -14,6 +14,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/cluster/control/vault"
+	"github.com/gitopsd/gitopsd/cluster/deploy/measure"
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/cluster/network/ingress"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -67,16 +68,12 @@ type router struct {
 }
 
 // New returns the ingress feature. defaultDirectory is the ACME directory of a cluster that sets none.
-func New(host feature.Host, proxy Proxy, defaultDirectory string) feature.Feature {
-	return NewWithUI(host, proxy, defaultDirectory, nil)
-}
-
-// NewWithUI is like [New], and also serves the web UI while the settings name a host for it.
-func NewWithUI(host feature.Host, proxy Proxy, defaultDirectory string, ui Frontend) feature.Feature {
+// It also serves the web UI while the settings name a host for it.
+func New(host feature.Host, meter *measure.Meter, proxy Proxy, defaultDirectory string, ui Frontend) feature.Feature {
 	r := &router{Host: host, proxy: proxy, defaultDirectory: defaultDirectory, windows: map[windowKey]nodeSamples{}}
 	r.portsOffered, r.frontend = periodic.NewSignal(), ui
-	host.Meter.UseTraffic(r.evaluate)
-	host.Meter.UseTrafficSamples(r.sample)
+	meter.UseTraffic(r.evaluate)
+	meter.UseTrafficSamples(r.sample)
 	return feature.Feature{
 		Controllers: []control.Controller{
 			control.OnNode("ingress", r.runNode),

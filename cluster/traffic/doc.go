@@ -1,0 +1,3 @@
+// Package traffic has how clients reach services across the cluster: routes, certificates, floating addresses and
+// network policy.
+package traffic
