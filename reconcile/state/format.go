@@ -18,8 +18,13 @@ package state
 //	11 listed stacks, superseded paths, probation
 //	12 polled sites, local stops, jobs before a refresh
 //	13 refreshes as releases, weighted routes, image checks of jobs
-//	14 unreleased
-const Format = 14
+//	14 incidents, checks of commits, ejected stacks, settings of sources
+//	15 unreleased
+const Format = 15
+
+// OldestPeerFormat is the oldest log format whose agents may run beside this build. While the log is older, the leader
+// waits for them to be upgraded. Stored data of every format still opens.
+const OldestPeerFormat = 14
 
 // MachinesFormat is the first log format with stacks that are listed for a node, and whose nodes answer a [HostLook].
 const MachinesFormat = 11
