@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/fixtures/kit/forge"
 	"github.com/gitopsd/gitopsd/fixtures/kit/repo"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -30,9 +31,9 @@ type ciTest struct {
 
 func newCITest(t *testing.T, line string) *ciTest {
 	c := &ciTest{forgeTest: newForgeTest(t, api.ForgeSpec{Kind: "github"}, idleStack("shop", line))}
-	forge, _ := url.Parse(strings.TrimSuffix(c.source.URL, "/o/r.git"))
+	upstream, _ := url.Parse(strings.TrimSuffix(c.source.URL, "/o/r.git"))
 	mux := http.NewServeMux()
-	mux.Handle("/", httputil.NewSingleHostReverseProxy(forge))
+	mux.Handle("/", httputil.NewSingleHostReverseProxy(upstream))
 	mux.HandleFunc("GET /api/v3/repos/o/r/commits/{sha}/{kind}", func(w http.ResponseWriter, r *http.Request) {
 		c.requests.Add(1)
 		switch result, ok := c.results.Load(r.PathValue("sha")); {
@@ -273,8 +274,8 @@ func TestOwnCommitWaitsForItsCheck(t *testing.T) {
 
 func TestPlanOfAPullRequestUsesItsHead(t *testing.T) {
 	c := newCITest(t, "")
-	p := c.propose(userMaintainer, "topic", idleStack("shop", "hostname: 'at-${GITOPS_COMMIT_SHORT}'"))
-	c.expect(p, "success", "at-"+p.head[:7], "the merge gets another commit")
+	p := c.propose(forge.Maintainer, "topic", idleStack("shop", "hostname: 'at-${GITOPS_COMMIT_SHORT}'"))
+	c.expect(p, "success", "at-"+p.Head[:7], "the merge gets another commit")
 }
 
 func TestTagRange(t *testing.T) {

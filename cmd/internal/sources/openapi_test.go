@@ -28,7 +28,10 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
 	"github.com/gitopsd/gitopsd/cluster/deploy/forge"
+	fakeforge "github.com/gitopsd/gitopsd/fixtures/kit/forge"
 )
+
+type jsonObject = map[string]any
 
 // openAPI is GitHub's description of its REST API.
 type openAPI struct{ root jsonObject }
@@ -234,21 +237,22 @@ func TestAcceptanceOpenAPIRejectsMistakes(t *testing.T) {
 // newFakeGitHub returns the fake with a merged pull request and two pages of open ones. It adds fixed answers for
 // the operations that no other test of this package uses.
 func newFakeGitHub(isRuleset bool) http.Handler {
-	f := &fakeForge{statuses: map[string]string{}}
-	passed := map[string]string{requiredCheck: "success"}
-	f.protection = fakeProtection{isRuleset: isRuleset, statuses: passed, runs: passed}
-	merged := f.open(userVisitor, "topic", "head")
-	merged.state = "merged"
-	merged.mergeID = "merge"
-	merged.labels = []string{"plan"}
-	merged.labeledBy = []int{userMaintainer}
+	f := &fakeforge.Fake{
+		Tip:     func(string) string { return "head" },
+		OnMerge: func(*fakeforge.Pull) string { return "merge" },
+	}
+	passed := map[string]string{fakeforge.RequiredCheck: "success"}
+	f.Protection = fakeforge.Protection{IsRuleset: isRuleset, Statuses: passed, Runs: passed}
+	merged := f.Open(fakeforge.Visitor, "topic", "head")
+	merged.State = "merged"
+	merged.MergeID = "merge"
+	merged.Labels = []string{"plan"}
+	merged.LabeledBy = []int{fakeforge.Maintainer}
 	for range 3 {
-		f.open(userMaintainer, "topic", "head")
+		f.Open(fakeforge.Maintainer, "topic", "head")
 	}
 	mux := http.NewServeMux()
-	f.servePulls(mux, func(string) string { return "head" })
-	f.serveReviews(mux)
-	f.serveMerges(mux, func(*fakePull) string { return "merge" })
+	f.Register(mux)
 	for pattern, answer := range map[string]string{
 		"GET /api/v3/app":                                `{"slug": "deploy"}`,
 		"GET /api/v3/repos/o/r/installation":             `{"id": 5}`,

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/fixtures/kit/forge"
 	"github.com/gitopsd/gitopsd/fixtures/kit/repo"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -26,9 +27,9 @@ func (f *forgeTest) awaitDeployed(stack string) {
 }
 
 // squash commits files to the base as the merge of a pull request.
-func (f *forgeTest) squash(p *fakePull, files repo.Files) {
+func (f *forgeTest) squash(p *forge.Pull, files repo.Files) {
 	merge := f.commit(files)
-	f.edit(p, func() { p.state, p.mergeID = "merged", merge })
+	f.edit(p, func() { p.State, p.MergeID = "merged", merge })
 }
 
 func (f *forgeTest) commitRemoval(name string, files repo.Files) string {
@@ -47,14 +48,14 @@ func threeStacks(settings string) repo.Files {
 func TestPlanShowsWhatASettingRemoves(t *testing.T) {
 	f := newGitHubTest(t, threeStacks("prune: {enabled: false}"))
 	f.awaitDeployed("wiki")
-	p := f.propose(userMaintainer, "remove", repo.Files{"README": "text"})
-	f.edit(p, func() { p.head = f.repo.Apply(repo.Change{Branch: p.branch, Delete: []string{"wiki/compose.yaml"}}) })
+	p := f.propose(forge.Maintainer, "remove", repo.Files{"README": "text"})
+	f.edit(p, func() { p.Head = f.repo.Apply(repo.Change{Branch: p.Branch, Delete: []string{"wiki/compose.yaml"}}) })
 	merge := f.commitRemoval("wiki/compose.yaml", nil)
-	f.edit(p, func() { p.state, p.mergeID = "merged", merge })
+	f.edit(p, func() { p.State, p.MergeID = "merged", merge })
 	f.expect(p, "success Kept", "⚠️ Kept", "pruning is off")
 
 	settings := repo.Files{"gitops.yaml": "prune: {enabled: true}"}
-	p = f.propose(userMaintainer, "prune", settings)
+	p = f.propose(forge.Maintainer, "prune", settings)
 	f.expect(p, "success Warning: Removes stack wiki", "⚠️ **Removes stack wiki**")
 	f.squash(p, settings)
 	f.expect(p, "success Removed", "Removes stack wiki")
@@ -64,18 +65,18 @@ func TestPlanShowsTheHeldChangesThatAMergeReleases(t *testing.T) {
 	f := newGitHubTest(t, threeStacks("prune: {budget: 10}"))
 	f.awaitDeployed("wiki")
 	f.commitRemoval("wiki/compose.yaml", nil)
-	body := f.expect(f.propose(userMaintainer, "text", repo.Files{"README": "text"}), "success", "approval required")
+	body := f.expect(f.propose(forge.Maintainer, "text", repo.Files{"README": "text"}), "success", "approval required")
 	if strings.Contains(body, "Removes") {
 		t.Errorf("an unrelated plan has the steps of its base:\n%s", body)
 	}
-	f.expect(f.propose(userMaintainer, "budget", repo.Files{"gitops.yaml": "prune: {budget: 90}"}),
+	f.expect(f.propose(forge.Maintainer, "budget", repo.Files{"gitops.yaml": "prune: {budget: 90}"}),
 		"success Warning: Removes stack wiki")
 }
 
 func TestBranchInTheRepositoryNeedsNoLabel(t *testing.T) {
 	forEachForge(t, func(f *forgeTest) {
-		p := f.propose(userVisitor, "renovate/app", idleStack("shop", "init: true")) // the forge says it cannot write
-		f.edit(p, func() { p.isFork = false })
+		p := f.propose(forge.Visitor, "renovate/app", idleStack("shop", "init: true")) // the forge says it cannot write
+		f.edit(p, func() { p.IsFork = false })
 		f.expect(p, "success", "init")
 		f.push(p, idleStack("shop", "tty: true"))
 		f.expect(p, "success", "tty")
@@ -88,8 +89,8 @@ func TestUnplannedRebaseReportsAllItsCommits(t *testing.T) {
 		f.repo.Commit("first", idleStack("shop", "network_mode: host"))
 		last := f.repo.Commit("last", repo.Files{"README": "text"})
 		f.Lock()
-		p := f.open(userMaintainer, "topic", last)
-		p.state, p.mergeID, p.base = "merged", last, base
+		p := f.Open(forge.Maintainer, "topic", last)
+		p.State, p.MergeID, p.Base = "merged", last, base
 		f.Unlock()
 		// Only the first two polls after the base has moved look for merges, so the forge must know of it by then.
 		f.operate(api.Operation{Kind: api.OpSync, Source: "apps"})
@@ -101,11 +102,11 @@ func TestMergeThatNeverRanIsSuperseded(t *testing.T) {
 	f := newGitHubTest(t, threeStacks("stacks: [{name: shop, approval: required}]"))
 	f.operate(api.Operation{Kind: api.OpApprove, Stack: "shop"})
 	f.awaitDeployed("shop")
-	p := f.propose(userMaintainer, "topic", idleStack("shop", "init: true"))
+	p := f.propose(forge.Maintainer, "topic", idleStack("shop", "init: true"))
 	f.expect(p, "success Verdict: approval required", "init")
 	f.squash(p, idleStack("shop", "init: true"))
 	f.expect(p, "pending", "Awaiting approval")
-	revert := f.propose(userMaintainer, "revert", idleStack("shop", ""))
+	revert := f.propose(forge.Maintainer, "revert", idleStack("shop", ""))
 	f.squash(revert, idleStack("shop", ""))
 	f.expect(p, "success Superseded", "⚠️ Superseded")
 	f.expect(revert, "success Already running")
@@ -115,7 +116,7 @@ func TestPlanFollowsSuspension(t *testing.T) {
 	f := newGitHubTest(t, idleStack("shop", ""))
 	f.awaitDeployed("shop")
 	f.operate(api.Operation{Kind: api.OpSuspend, Stack: "shop"})
-	p := f.propose(userMaintainer, "topic", idleStack("shop", "init: true"))
+	p := f.propose(forge.Maintainer, "topic", idleStack("shop", "init: true"))
 	f.expect(p, "success Verdict: allowed, but on hold", "suspended", "init")
 	f.operate(api.Operation{Kind: api.OpResume, Stack: "shop"})
 	f.expect(p, "success Verdict: allowed. 1 to replace.", "init")
@@ -127,12 +128,12 @@ func TestSquashKeepsTheReviewedPlanAndItsFileDiff(t *testing.T) {
 	f := newGitHubTest(t, files)
 	f.awaitDeployed("shop")
 	change := repo.Files{"shop/app.conf": "port 81\npassword hunter3\n"}
-	p := f.propose(userMaintainer, "topic", change)
+	p := f.propose(forge.Maintainer, "topic", change)
 	const diff = "```diff\n=== app.conf\n@@ -1 +1 @@\n-port 80\n-password ***\n+port 81\n+password ***\n```"
 	f.expect(p, "success", diff)
 	merge := f.commit(change) // the forge still lists it as open
 	f.expect(p, "success", diff, "before the base branch got these changes")
-	f.edit(p, func() { p.state, p.mergeID = "merged", merge })
+	f.edit(p, func() { p.State, p.MergeID = "merged", merge })
 	f.expect(p, "success Deployed", diff)
 }
 
@@ -147,21 +148,21 @@ func TestPreviewNamesItsMissingValuesAndIgnoresEncryptedOnes(t *testing.T) {
     secrets: [api, file]
 secrets: {api: {external: true}, file: {file: ./.env}}`, name))
 	files["shop/.env"] = string(encrypted)
-	p := f.propose(userMaintainer, "topic", files)
-	f.label(p, userMaintainer, "gitopsd-preview")
+	p := f.propose(forge.Maintainer, "topic", files)
+	f.label(p, forge.Maintainer, "gitopsd-preview")
 	f.expect(p, "fail", "✅ Deployed", "empty string: "+strings.ReplaceAll(name, "_", "&#95;"),
 		"var set --source apps --stack shop --preview", "secret set apps.preview/api", "secret set apps.preview/shop.file")
 	f.operate(api.SetVariables.With(api.Operation{}, manifest.VariableSet{
 		VariableScope: manifest.VariableScope{Source: "apps", Stack: "shop", Preview: true},
 		Variables:     []manifest.Variable{{Name: name, Value: "preview"}},
 	}))
-	f.until("the variable to be set", func() bool { return !strings.Contains(p.comments[0].body, "empty string") })
+	f.until("the variable to be set", func() bool { return !strings.Contains(p.Comments[0].Body, "empty string") })
 }
 
 func TestSourceTestChecksThatUpdatesCanBePushed(t *testing.T) {
 	f := newGitHubTest(t, idleStack("shop", ""))
 	f.Lock()
-	f.cannotPush = true
+	f.CannotPush = true
 	f.Unlock()
 	for _, wantOK := range []bool{true, false} {
 		report, err := f.node.TestSource(t.Context(), f.source)

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/fixtures/kit/forge"
 	"github.com/gitopsd/gitopsd/fixtures/kit/repo"
 )
 
@@ -39,25 +40,25 @@ func TestReusedPlanEqualsAFreshOne(t *testing.T) {
 				f.repo.Set("refs/heads/"+branch, f.repo.Tip("main"))
 				heads = append(heads, f.repo.Apply(repo.Change{Branch: branch, Files: randomStacks(random, 2)}))
 			}
-			open := func(heads ...string) (pulls []*fakePull) {
+			open := func(heads ...string) (pulls []*forge.Pull) {
 				f.Lock()
 				defer f.Unlock()
 				for _, head := range heads {
-					pulls = append(pulls, f.open(userMaintainer, head, head))
+					pulls = append(pulls, f.Open(forge.Maintainer, head, head))
 				}
 				return pulls
 			}
 			var reused []string
 			for _, p := range open(heads...) {
 				reused = append(reused, f.expect(p, "", "Plan of"))
-				f.edit(p, func() { p.state = "closed" }) // or the renewal of a denial would begin the next round
+				f.edit(p, func() { p.State = "closed" }) // or the renewal of a denial would begin the next round
 			}
 			for i, head := range heads {
 				p := open(head)[0]
 				if fresh := f.expect(p, "", "Plan of"); fresh != reused[i] {
 					t.Errorf("the reused plan is\n%s\nbut a fresh one is\n%s", reused[i], fresh)
 				}
-				f.edit(p, func() { p.state = "closed" })
+				f.edit(p, func() { p.State = "closed" })
 			}
 		})
 	}
@@ -70,7 +71,7 @@ func TestOnlyANewHeadSpeedsUpPolls(t *testing.T) {
 		_, isActive := f.reviews.expected.LoadAndDelete("apps")
 		return isActive
 	}
-	p := f.propose(userMaintainer, "change", idleStack("shop", "stop_grace_period: 42s"))
+	p := f.propose(forge.Maintainer, "change", idleStack("shop", "stop_grace_period: 42s"))
 	f.expect(p, "success", "42s")
 	takeActivity()
 	f.operate(api.Operation{Kind: api.OpSuspend, Stack: "shop"})

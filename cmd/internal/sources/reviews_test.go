@@ -24,6 +24,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/store/blob"
 	"github.com/gitopsd/gitopsd/cluster/store/seal"
 	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/fixtures/kit/forge"
 	"github.com/gitopsd/gitopsd/fixtures/kit/repo"
 	"github.com/gitopsd/gitopsd/fixtures/kit/wait"
 	"github.com/gitopsd/gitopsd/policy"
@@ -34,7 +35,7 @@ import (
 // forgeTest is a node without a container runtime, a Git server and a fake forge.
 type forgeTest struct {
 	routes []api.Route // of pull requests
-	*fakeForge
+	*forge.Fake
 	t       *testing.T
 	node    *cluster.Node
 	reviews *Reviews
@@ -45,20 +46,19 @@ type forgeTest struct {
 func newForgeTest(t *testing.T, spec api.ForgeSpec, files repo.Files) *forgeTest {
 	t.Parallel()
 	f := &forgeTest{t: t, repo: repo.New(t, t.TempDir()+"/r.git")}
-	f.fakeForge = &fakeForge{isGitLab: spec.Kind == "gitlab", statuses: map[string]string{}}
+	f.Fake = &forge.Fake{IsGitLab: spec.Kind == "gitlab", Tip: f.repo.Tip}
 	f.repo.Commit("first", files)
 	f.repo.Git("config", "http.receivepack", "true")
 	f.repo.Git("config", "uploadpack.allowAnySHA1InWant", "true")
 	mux := http.NewServeMux()
 	mux.Handle("/o/", http.StripPrefix("/o", f.repo.Handler("token")))
-	f.servePulls(mux, f.repo.Tip)
-	f.serveReviews(mux)
-	f.serveMerges(mux, func(p *fakePull) string {
-		f.repo.Set("refs/heads/main", p.head)
+	f.OnMerge = func(p *forge.Pull) string {
+		f.repo.Set("refs/heads/main", p.Head)
 		f.reviews.Trigger("apps")
-		return p.head
-	})
-	f.onDelete = func(branch string) { f.repo.DeleteRef("refs/heads/" + branch) }
+		return p.Head
+	}
+	f.OnDelete = func(branch string) { f.repo.DeleteRef("refs/heads/" + branch) }
+	f.Register(mux)
 	server := httptest.NewServer(mux)
 	t.Cleanup(server.Close)
 	f.startNode()
@@ -133,30 +133,30 @@ func (f *forgeTest) commit(files repo.Files) string {
 	return f.repo.Commit("change", files)
 }
 
-func (f *forgeTest) edit(p *fakePull, change func()) {
+func (f *forgeTest) edit(p *forge.Pull, change func()) {
 	f.Lock()
 	defer f.Unlock()
 	change()
-	p.updates++
+	p.Updates++
 }
 
-func (f *forgeTest) propose(author int, branch string, files repo.Files) *fakePull {
+func (f *forgeTest) propose(author int, branch string, files repo.Files) *forge.Pull {
 	base := f.repo.Tip("main")
 	f.repo.Set("refs/heads/"+branch, base)
 	head := f.repo.Apply(repo.Change{Branch: branch, Files: files})
 	f.Lock()
 	defer f.Unlock()
-	p := f.open(author, branch, head)
-	p.base, p.isFork = base, author == userVisitor
+	p := f.Open(author, branch, head)
+	p.Base, p.IsFork = base, author == forge.Visitor
 	return p
 }
 
-func (f *forgeTest) push(p *fakePull, files repo.Files) {
-	f.edit(p, func() { p.head = f.repo.Apply(repo.Change{Branch: p.branch, Files: files}) })
+func (f *forgeTest) push(p *forge.Pull, files repo.Files) {
+	f.edit(p, func() { p.Head = f.repo.Apply(repo.Change{Branch: p.Branch, Files: files}) })
 }
 
-func (f *forgeTest) label(p *fakePull, by int, name string) {
-	f.edit(p, func() { p.labels, p.labeledBy = append(p.labels, name), append(p.labeledBy, by) })
+func (f *forgeTest) label(p *forge.Pull, by int, name string) {
+	f.edit(p, func() { p.Labels, p.LabeledBy = append(p.Labels, name), append(p.LabeledBy, by) })
 }
 
 // until sends webhooks until a condition on the forge or the cluster holds.
@@ -169,7 +169,7 @@ func (f *forgeTest) until(what string, holds func() bool) {
 			return nil
 		}
 		var pulls strings.Builder
-		for _, p := range f.pulls {
+		for _, p := range f.Pulls {
 			fmt.Fprintf(&pulls, "\n%+v", *p)
 		}
 		return fmt.Errorf("still waiting for %s; notices: %v%s", what, f.node.Notices(f.node.View()), &pulls)
@@ -184,14 +184,14 @@ func (f *forgeTest) until(what string, holds func() bool) {
 }
 
 // expect waits for a commit status and for exactly one comment by the bot, which has all the texts.
-func (f *forgeTest) expect(p *fakePull, status string, texts ...string) (body string) {
+func (f *forgeTest) expect(p *forge.Pull, status string, texts ...string) (body string) {
 	f.t.Helper()
 	f.until(fmt.Sprint(status, texts), func() bool {
-		own := slices.DeleteFunc(slices.Clone(p.comments), func(c fakeComment) bool { return c.author != userBot })
-		if len(own) != 1 || !strings.HasPrefix(f.statuses[cmp.Or(p.mergeID, p.head)+" apps"], status) {
+		own := slices.DeleteFunc(slices.Clone(p.Comments), func(c forge.Comment) bool { return c.Author != forge.Bot })
+		if len(own) != 1 || !strings.HasPrefix(f.Statuses[cmp.Or(p.MergeID, p.Head)+" apps"], status) {
 			return false
 		}
-		body = own[0].body
+		body = own[0].Body
 		return !slices.ContainsFunc(texts, func(text string) bool { return !strings.Contains(body, text) })
 	})
 	return body
@@ -213,19 +213,19 @@ func TestReviewFromLabelToDeployment(t *testing.T) {
 		if report, err := f.node.TestSource(f.t.Context(), f.source); err != nil || !report.OK() {
 			f.t.Errorf("source test: %+v, %v", report, err)
 		}
-		p := f.propose(userVisitor, "topic", idleStack("shop", "privileged: true"))
-		copied := fakeComment{userVisitor, f.expect(p, "pending", "gitopsd-plan")}
-		f.label(p, userVisitor, "gitopsd-plan")
-		f.edit(p, func() { p.comments = []fakeComment{copied, copied, copied} }) // and the bot's is deleted
+		p := f.propose(forge.Visitor, "topic", idleStack("shop", "privileged: true"))
+		copied := forge.Comment{Author: forge.Visitor, Body: f.expect(p, "pending", "gitopsd-plan")}
+		f.label(p, forge.Visitor, "gitopsd-plan")
+		f.edit(p, func() { p.Comments = []forge.Comment{copied, copied, copied} }) // and the bot's is deleted
 		f.expect(p, "pending", "gitopsd-plan")
-		f.label(p, userMaintainer, "gitopsd-plan")
+		f.label(p, forge.Maintainer, "gitopsd-plan")
 		f.expect(p, "fail", "baseline/privileged", "shop/compose.yaml:5")
 
 		fixed := idleStack("shop", "environment: {PASSWORD: hunter2}")
 		f.push(p, fixed)
 		f.expect(p, "pending", "gitopsd-plan")
 		f.commit(idleStack("broken", "privileged: true"))
-		f.label(p, userMaintainer, "gitopsd-plan")
+		f.label(p, forge.Maintainer, "gitopsd-plan")
 		body := f.expect(p, "success", "PASSWORD")
 		if strings.Contains(body, "hunter2") || strings.Contains(body, "broken") {
 			f.t.Errorf("the plan shows a secret or an unrelated stack:\n%s", body)
@@ -235,7 +235,7 @@ func TestReviewFromLabelToDeployment(t *testing.T) {
 
 		fixed["gitops.yaml"] = "stacks: [{name: shop, approval: required}]"
 		merge := f.commit(fixed)
-		f.edit(p, func() { p.state, p.mergeID = "merged", merge })
+		f.edit(p, func() { p.State, p.MergeID = "merged", merge })
 		f.expect(p, "pending", "Awaiting approval")
 		f.operate(api.Operation{Kind: api.OpApprove, Stack: "shop"})
 		f.expect(p, "success", "Deployed")
@@ -244,11 +244,11 @@ func TestReviewFromLabelToDeployment(t *testing.T) {
 
 func TestMergeBetweenPollsIsReported(t *testing.T) {
 	forEachForge(t, func(f *forgeTest) {
-		f.expect(f.propose(userMaintainer, "other", repo.Files{"README": "text"}), "success", "Nothing changes")
+		f.expect(f.propose(forge.Maintainer, "other", repo.Files{"README": "text"}), "success", "Nothing changes")
 		merge := f.repo.Commit("merge", idleStack("shop", "privileged: true"))
 		f.Lock()
-		p := f.open(userMaintainer, "topic", merge)
-		p.state, p.mergeID = "merged", merge
+		p := f.Open(forge.Maintainer, "topic", merge)
+		p.State, p.MergeID = "merged", merge
 		f.Unlock()
 		f.commit(idleStack("blog", ""))
 		f.expect(p, "fail", "Blocked", "baseline/privileged")
@@ -259,13 +259,13 @@ func TestNewerImageSupersedesItsPullRequest(t *testing.T) {
 	forEachForge(t, func(f *forgeTest) {
 		for i, tag := range []string{"2", "3"} {
 			f.commit(repo.Files{"gitops.yaml": "imageUpdates: [{stack: shop, service: web, semver: " + tag + "}]"})
-			f.until("a pull request", func() bool { return len(f.pulls) == i+1 })
-			f.expect(f.pulls[i], "success", "app:"+tag)
+			f.until("a pull request", func() bool { return len(f.Pulls) == i+1 })
+			f.expect(f.Pulls[i], "success", "app:"+tag)
 		}
 		f.until("the first to be closed with a reason, and its branch to be deleted", func() bool {
-			p := f.pulls[0]
-			return p.state == "closed" && slices.Contains(f.deleted, p.branch) &&
-				strings.Contains(fmt.Sprint(p.comments), "A newer proposal replaces")
+			p := f.Pulls[0]
+			return p.State == "closed" && slices.Contains(f.Deleted, p.Branch) &&
+				strings.Contains(fmt.Sprint(p.Comments), "A newer proposal replaces")
 		})
 	})
 }
@@ -280,11 +280,11 @@ func TestPromotionWaitsForItsTime(t *testing.T) {
 		"gitops.yaml": "promotions: [{from: test, file: later.yaml, after: 9h}, " +
 			"{from: test, file: now.yaml, after: 1ms}]",
 	})
-	f.until("a pull request", func() bool { return len(f.pulls) > 0 })
-	f.expect(f.pulls[0], "success")
+	f.until("a pull request", func() bool { return len(f.Pulls) > 0 })
+	f.expect(f.Pulls[0], "success")
 	want := "services: {web: {image: " + image + "}, mock: {image: other}}"
-	if got := f.repo.Git("show", f.pulls[0].branch+":now.yaml"); got != want || len(f.pulls) != 1 {
-		t.Errorf("%d pull requests; the first has %s", len(f.pulls), got)
+	if got := f.repo.Git("show", f.Pulls[0].Branch+":now.yaml"); got != want || len(f.Pulls) != 1 {
+		t.Errorf("%d pull requests; the first has %s", len(f.Pulls), got)
 	}
 }
 
@@ -292,7 +292,7 @@ func TestSourcesOfOneRepositoryShareAComment(t *testing.T) {
 	f := newForgeTest(t, api.ForgeSpec{Kind: "github"}, idleStack("shop", ""))
 	f.source.Name = "second"
 	f.addSource()
-	f.expect(f.propose(userMaintainer, "topic", idleStack("blog", "")), "success", "Plan of apps", "Plan of second")
+	f.expect(f.propose(forge.Maintainer, "topic", idleStack("blog", "")), "success", "Plan of apps", "Plan of second")
 }
 
 const productionKeys = `ports: ["4321:80"]
@@ -308,8 +308,8 @@ secrets: {db: {external: true}}`
 func TestPreviewIsIsolatedLimitedAndRemoved(t *testing.T) {
 	previews := api.PreviewSpec{Max: 1, Domain: "preview.test"}
 	f := newForgeTest(t, api.ForgeSpec{Kind: "github", Previews: previews}, idleStack("lax", ""))
-	p := f.propose(userMaintainer, "topic", idleStack("lax", "privileged: true"))
-	f.label(p, userMaintainer, "gitopsd-preview")
+	p := f.propose(forge.Maintainer, "topic", idleStack("lax", "privileged: true"))
+	f.label(p, forge.Maintainer, "gitopsd-preview")
 	f.expect(p, "success", "Blocked", "privileged")
 	f.push(p, idleStack("lax", "volumes: [/srv/lax:/data]"))
 	f.expect(p, "success", "lax/compose.yaml:5", "cannot use the path /srv/lax")
@@ -323,13 +323,13 @@ func TestPreviewIsIsolatedLimitedAndRemoved(t *testing.T) {
 		}
 	}
 
-	second := f.propose(userMaintainer, "second", idleStack("blog", ""))
-	f.label(second, userMaintainer, "gitopsd-preview")
+	second := f.propose(forge.Maintainer, "second", idleStack("blog", ""))
+	f.label(second, forge.Maintainer, "gitopsd-preview")
 	f.expect(second, "success", "limit: 1")
 	f.source.Forge.Previews.TTL, f.source.Forge.Previews.Max = 1, 2
 	f.addSource()
 	f.expect(second, "success", "The preview expired")
-	f.edit(p, func() { p.state = "closed" })
+	f.edit(p, func() { p.State = "closed" })
 	f.expect(p, "success", "The preview was removed")
 	f.source.Forge, f.source.Token = nil, "token"
 	f.addSource()
@@ -341,8 +341,8 @@ func TestPreviewIsIsolatedLimitedAndRemoved(t *testing.T) {
 
 func TestPreviewNoticeNamesItsOwnSecret(t *testing.T) {
 	f := newForgeTest(t, api.ForgeSpec{Kind: "github", Previews: api.PreviewSpec{Max: 1}}, idleStack("shop", ""))
-	p := f.propose(userMaintainer, "topic", idleStack("shop", "secrets: [db]\nsecrets: {db: {file: ./missing}}"))
-	f.label(p, userMaintainer, "gitopsd-preview")
+	p := f.propose(forge.Maintainer, "topic", idleStack("shop", "secrets: [db]\nsecrets: {db: {file: ./missing}}"))
+	f.label(p, forge.Maintainer, "gitopsd-preview")
 	f.until("the preview", func() bool { return f.node.View().Stacks.Ref("shop-pr-1") != nil })
 	e, _ := f.node.View().Stacks.Get("shop-pr-1")
 	if got := fmt.Sprint(e.Value.Wanted.Problems); !strings.Contains(got, "secret set apps.preview/shop.db") {
@@ -358,10 +358,10 @@ func TestPreviewAndPlanUseTheirOwnVariables(t *testing.T) {
 			Variables:     []manifest.Variable{{Name: "DB", Value: value}},
 		}))
 	}
-	p := f.propose(userMaintainer, "topic", idleStack("shop", `environment: {A: "${DB:?}"}`))
+	p := f.propose(forge.Maintainer, "topic", idleStack("shop", `environment: {A: "${DB:?}"}`))
 	f.expect(p, "fail")
 	set("production-value", false)
-	f.label(p, userMaintainer, "gitopsd-preview")
+	f.label(p, forge.Maintainer, "gitopsd-preview")
 	f.expect(p, "success", "❌ Failed")
 	set("preview-value", true)
 	body := f.expect(p, "success", "✅ Deployed")

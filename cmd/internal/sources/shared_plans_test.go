@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/fixtures/kit/forge"
 )
 
 // getPlan requests the plan of a pull request as a viewer who is limited to a scope.
@@ -32,7 +33,7 @@ func TestPlanOfAPullRequestIsServedForOneStack(t *testing.T) {
 	f.awaitDeployed("wiki")
 	files := idleStack("shop", "environment: {PASSWORD: hunter2}\n    stop_grace_period: 42s")
 	maps.Copy(files, idleStack("wiki", "privileged: true"))
-	p := f.propose(userMaintainer, "two", files)
+	p := f.propose(forge.Maintainer, "two", files)
 	f.awaitPlanStatus("stack=shop&number=1", http.StatusOK)
 	for _, scope := range [][]string{nil, {"shop"}} {
 		_, body := f.getPlan("stack=shop&number=1", scope...)
@@ -57,7 +58,7 @@ func TestPlanOfAPullRequestIsServedForOneStack(t *testing.T) {
 	}
 
 	// A commit that may not be planned does not keep the plan of the one before.
-	f.edit(p, func() { p.isFork = true })
+	f.edit(p, func() { p.IsFork = true })
 	f.push(p, idleStack("shop", "stop_grace_period: 43s"))
 	f.awaitPlanStatus("stack=shop&number=1", http.StatusConflict)
 }
