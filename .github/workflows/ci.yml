@@ -9,14 +9,15 @@ permissions:
   contents: read
 
 jobs:
-  # The acceptance tests need a Debian 12 host; run .ci/run there for the complete set of checks.
+  # .ci/run defines what must pass. Its stages smoke and histories need Debian 12, so they run only before a release.
+  # The make targets add what does not fit into its budget.
   check:
     runs-on: ubuntu-latest
     timeout-minutes: 60
     strategy:
       fail-fast: false
       matrix:
-        target: [lint, compat, sim, cross, dist]
+        command: [.ci/run lint, .ci/run compat, .ci/run simulation, .ci/run windows, make cross, make dist, make vuln]
     steps:
       - uses: actions/checkout@v4
         with:
@@ -25,7 +26,7 @@ jobs:
       - uses: actions/setup-go@v5
         with:
           go-version-file: go.mod
-      - run: make ${{ matrix.target }}
+      - run: ${{ matrix.command }}
 
   # As root, the container tests run, and an unexpected skip fails the job.
   test:
@@ -34,7 +35,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [test, lab, race-all]
+        command: [.ci/run race, .ci/run tests, make lab TESTFLAGS=-count=1, make race-all TESTFLAGS=-count=1]
     steps:
       - uses: actions/checkout@v4
         with:
@@ -45,7 +46,7 @@ jobs:
           go-version-file: go.mod
           cache: false # root has caches of its own
       - run: sudo .ci/deps --optional
-      - run: sudo env "PATH=$PATH" make ${{ matrix.target }} TESTFLAGS=-count=1
+      - run: sudo env "PATH=$PATH" ${{ matrix.command }}
 
   web:
     runs-on: ubuntu-latest
@@ -57,16 +58,4 @@ jobs:
       - uses: actions/setup-node@v4
         with:
           node-version: 22
-      - run: .ci/web
-
-  vulnerabilities:
-    runs-on: ubuntu-latest
-    timeout-minutes: 20
-    steps:
-      - uses: actions/checkout@v4
-        with:
-          persist-credentials: false
-      - uses: actions/setup-go@v5
-        with:
-          go-version-file: go.mod
-      - run: make vuln
+      - run: .ci/run web
