@@ -128,7 +128,7 @@ lint: check ## check formatting, vet and lint, and the GitHub workflows
 fmt: check ## format all Go files
 	gofmt -w $(folders)
 
-compat: check ## compare exported names with the last release
+compat: check ## compare the recommended Go packages and the released names with the last release
 	@.ci/compat
 
 vuln: check ## check both modules for known vulnerabilities; needs the online database
