@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/fixtures/kit/scenario"
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
@@ -19,7 +20,7 @@ import (
 // judged is a world in which two sources were added and a revision of the first was accepted.
 func judged(t *testing.T, text string) *world {
 	t.Helper()
-	w := &world{t: t, state: state.New(), now: time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)}
+	w := &world{t: t, state: statetest.New(), now: time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)}
 	for _, name := range []string{"one", "two"} {
 		w.put(state.Put(name, 0, state.Source{Name: name, URL: "/srv/" + name, Yes: true}))
 	}
@@ -88,7 +89,7 @@ func TestEveryRevisionFitsTheLog(t *testing.T) {
 			manifest.Problem{Severity: manifest.Error, Rule: "key-unknown", Stack: "broken", Service: long, File: "broken/compose.yaml", Line: 3, Message: long},
 			manifest.Problem{Severity: manifest.Notice, Rule: "settings", File: "gitops.yml", Message: long})
 	}
-	w := &world{t: t, state: state.New(), now: time.Unix(1, 0)}
+	w := &world{t: t, state: statetest.New(), now: time.Unix(1, 0)}
 	w.put(state.Put("fleet", 0, state.Source{Name: "fleet", Yes: true}))
 	w.propose(accept.Revision(w.view(), in))
 	for name, want := range map[string]int{"large": 500, "small": 1} {

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/gitopsd/gitopsd/fixtures/kit/scenario"
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -23,7 +24,7 @@ func TestBackupVerifyNeedsUpgradedNodes(t *testing.T) {
 			t.Fatal(err)
 		}
 		in.Format, in.Bundle.Stacks[0].Service("db").Backup = format, &policy
-		s := state.New()
+		s := statetest.New()
 		source := state.Source{Name: "git", Yes: true}
 		data, err := state.Encode(state.Command{Items: []state.Item{{state.Set("git", source)}}})
 		if err == nil {

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
@@ -325,7 +326,7 @@ func BenchmarkDecideAll(b *testing.B) {
 
 // newCurrentState returns an empty state in the current log format. An older one costs a check of every object's fields.
 func newCurrentState() *state.State {
-	v := *state.New().View()
+	v := *statetest.New().View()
 	v.Format = state.Format
 	return state.Fork(&v)
 }

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -30,7 +31,7 @@ func TestCarryOverLogDrivers(t *testing.T) {
 		"a new driver applies":       {manifest.Problem{}, "a", 5, true},
 		"old nodes get no sink":      {manifest.Problem{}, "b", 4, false},
 	} {
-		store, wanted := state.New(), state.Wanted{Release: "r", Problems: []manifest.Problem{c.reported}}
+		store, wanted := statetest.New(), state.Wanted{Release: "r", Problems: []manifest.Problem{c.reported}}
 		if _, err := store.Try(time.Unix(1, 0), []state.Item{{
 			state.Set("s", state.Spec{Service: web("a", manifest.Logging{})}),
 			state.Set("r", state.Release{Services: map[string]string{"web": "s"}}),

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -33,7 +34,7 @@ func TestCarryOver(t *testing.T) {
 		{"a changed seed", web("a", seed("1")), web("a", seed("2")), web("a", seed("2")), 5, "seed-changed"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			store := state.New()
+			store := statetest.New()
 			if _, err := store.Try(time.Unix(1, 0), []state.Item{{
 				state.Set("s", state.Spec{Service: c.deployed}),
 				state.Set("r", state.Release{
@@ -72,7 +73,7 @@ func TestCarryOverKeepsAFormerVariable(t *testing.T) {
 			{Name: "web", Image: image, Env: map[string]string{"OPEN": open}},
 		}}
 	}
-	store := state.New()
+	store := statetest.New()
 	if _, err := store.Try(time.Unix(1, 0), []state.Item{{
 		state.Set("s", state.Spec{Service: web("a", "False")}),
 		state.Set("r", state.Release{Stack: manifest.Stack{Name: "shop"}, Services: map[string]string{"web": "s"}}),

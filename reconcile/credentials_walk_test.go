@@ -9,6 +9,7 @@ import (
 
 	"github.com/cockroachdb/datadriven"
 
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -28,7 +29,7 @@ func TestRotationsAmongOtherChanges(t *testing.T) {
 }
 
 func walkWithLeases(t *testing.T, random *rand.Rand, policy string) {
-	w := &world{t: t, state: state.New(), now: time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC), last: map[string]accept.Intake{}}
+	w := &world{t: t, state: statetest.New(), now: time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC), last: map[string]accept.Intake{}}
 	run := func(text string) {
 		var d datadriven.TestData
 		line, input, _ := strings.Cut(text, "\n")

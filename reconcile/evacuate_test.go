@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/datadriven"
 	"pgregory.net/rapid"
 
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -19,7 +20,7 @@ import (
 // no other takes it, a global service is exactly on the nodes that are eligible, data stay where they are, and what is not there says why.
 func TestServicesFollowNodes(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
-		w := &world{t: t, state: state.New(), now: time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC), last: map[string]accept.Intake{}}
+		w := &world{t: t, state: statetest.New(), now: time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC), last: map[string]accept.Intake{}}
 		w.run(t, &datadriven.TestData{Cmd: "source", CmdArgs: []datadriven.CmdArg{{Key: "fleet"}, {Key: "yes"}}})
 		join := func(i int) {
 			w.put(state.Put(fmt.Sprintf("n%d", i), 0, state.Node{Name: fmt.Sprintf("n%d", i), Block: fmt.Sprintf("10.%d.0.0/20", i), Platform: "linux/amd64", CPU: 4e9, Memory: 1 << 30}))

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/jobs"
@@ -14,7 +15,7 @@ import (
 func TestFrequentTicksAreNoEvents(t *testing.T) {
 	now := time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
 	for interval, want := range map[time.Duration]int{time.Minute: 1, time.Hour: 2} {
-		s := state.New()
+		s := statetest.New()
 		job := state.Service{Gen: 1, Ticks: &state.Ticks{Until: now, Next: now.Add(interval)}}
 		if _, err := s.Try(now, []state.Item{{state.Set("shop/job", job)}}); err != nil {
 			t.Fatal(err)

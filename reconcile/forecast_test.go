@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/fixtures/kit/scenario"
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/forecast"
@@ -17,7 +18,7 @@ import (
 )
 
 func newPlanWorld(t *testing.T) *world {
-	w := &world{t: t, state: state.New(), now: time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)}
+	w := &world{t: t, state: statetest.New(), now: time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)}
 	w.put(state.Set("n1", state.Node{Name: "n1", Block: "10.1.0.0/20", CPU: 4e9, Memory: 8 << 30}),
 		state.Set("apps", state.Source{Name: "apps", Yes: true}),
 		state.Set("apps#1", state.Source{Name: "apps#1", Yes: true}))

@@ -8,6 +8,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/data"
@@ -21,7 +22,7 @@ import (
 // nobody knows, two tasks with one address or one host port.
 func TestIndexFollowsTheView(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
-		s, now := state.New(), time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
+		s, now := statetest.New(), time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
 		put := func(changes ...state.Change) {
 			now = now.Add(time.Duration(rapid.IntRange(0, 2).Draw(rt, "passes")) * time.Minute)
 			if _, err := s.Try(now, []state.Item{changes}); err != nil {

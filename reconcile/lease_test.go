@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile/lease"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -12,7 +13,7 @@ import (
 
 // Of an exclusive slot at most one task has a lease, on a node that is not gone: the one that is told to run, or else the one that is stopping.
 func TestLeases(t *testing.T) {
-	s := state.New()
+	s := statetest.New()
 	put := func(index uint64, changes ...state.Change) {
 		t.Helper()
 		data, err := state.Encode(state.Command{At: time.Unix(0, 0), Items: []state.Item{changes}})

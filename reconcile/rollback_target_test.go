@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile/operate"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -20,7 +21,7 @@ func TestRollbackTarget(t *testing.T) {
 		{Kind: state.RolledBack, Revision: manifest.Revision{Commit: "aaaa"}, Release: "bad variable"},
 		{Kind: state.Deployed, Revision: manifest.Revision{Commit: "aaaa"}, Release: "good"},
 	}}
-	store := state.New()
+	store := statetest.New()
 	for _, o := range stack.History[1:] {
 		if _, err := store.Try(time.Unix(1, 0), []state.Item{{state.Set(o.Release, state.Release{})}}); err != nil {
 			t.Fatal(err)

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/compat"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -14,7 +15,7 @@ func TestDeployedRoutesKeepPort80(t *testing.T) {
 	stackWith := func(all ...manifest.Route) manifest.Stack {
 		return manifest.Stack{Name: "shop", Services: []manifest.Service{{Name: "web", Routes: all}}}
 	}
-	deployed, log := stackWith(manifest.Route{Host: "old.test", Port: 80}), state.New()
+	deployed, log := stackWith(manifest.Route{Host: "old.test", Port: 80}), statetest.New()
 	entry, err := state.Encode(state.Command{At: time.Unix(1, 0), Format: state.Format, Items: []state.Item{{
 		state.Set("shop", state.Stack{Name: "shop", Wanted: state.Wanted{Release: "r"}}),
 		state.Set("r", state.Release{

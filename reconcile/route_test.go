@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
@@ -78,7 +79,7 @@ func TestRouteClaims(t *testing.T) {
 func TestRouteToTheIngressPortIsBlocked(t *testing.T) {
 	stack := &routedStacks("shop=a.test")[0]
 	stack.Services[0].NetworkMode = "host"
-	why := routes.NewClaims(state.New().View(), nil).Check("fleet", stack)
+	why := routes.NewClaims(statetest.New().View(), nil).Check("fleet", stack)
 	if why == nil || why.ID != catalog.RoutePort {
 		t.Errorf("got %v, want %s", why, catalog.RoutePort)
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/datadriven"
 	"pgregory.net/rapid"
 
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
@@ -22,7 +23,7 @@ import (
 // deciding all gives, no node has more on it than it can hold, no stack more than its quota, and nothing with data moves.
 func TestSchedulingComesToRest(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
-		w := &world{t: t, state: state.New(), now: time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC), last: map[string]accept.Intake{}}
+		w := &world{t: t, state: statetest.New(), now: time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC), last: map[string]accept.Intake{}}
 		w.run(t, &datadriven.TestData{Cmd: "source", CmdArgs: []datadriven.CmdArg{{Key: "fleet"}, {Key: "yes"}}})
 		nodes := 0
 		join := func() {

@@ -9,6 +9,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/gc"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -18,7 +19,7 @@ import (
 
 // newWorld has nodes with blocks of that size, and a source.
 func newWorld(t *testing.T, nodes, bits int) *world {
-	w := &world{t: t, state: state.New(), now: time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC), last: map[string]accept.Intake{}}
+	w := &world{t: t, state: statetest.New(), now: time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC), last: map[string]accept.Intake{}}
 	for i := range nodes {
 		id := fmt.Sprintf("n%d", i+1)
 		w.put(state.Put(id, 0, state.Node{Name: id, Block: fmt.Sprintf("10.%d.0.0/%d", i+1, bits), Platform: "linux/amd64", CPU: 64e9, Memory: 1 << 40}))

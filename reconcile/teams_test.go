@@ -3,13 +3,14 @@ package reconcile
 import (
 	"testing"
 
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/team"
 )
 
 func TestIndexFollowsAllowedNodes(t *testing.T) {
-	empty := state.New().View()
+	empty := statetest.New().View()
 	fork, ix := state.Fork(empty), &Index{}
 	only := func(node string) state.Change {
 		return team.Published.Set("", team.Settings{Sources: map[string]team.Limits{"a": {Nodes: []string{node}}}})

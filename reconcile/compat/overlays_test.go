@@ -3,6 +3,7 @@ package compat
 import (
 	"testing"
 
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -20,7 +21,7 @@ func TestOverlayIsStoredOnceItMatters(t *testing.T) {
 		b := &manifest.Bundle{Stacks: []manifest.Stack{
 			{Name: "mesh", Networks: []manifest.Network{{Name: "mesh", Overlay: true}}}, {Name: "web", Node: c.node},
 		}}
-		mesh := &AdaptBundle(state.New().View(), b, c.format).Stacks[0]
+		mesh := &AdaptBundle(statetest.New().View(), b, c.format).Stacks[0]
 		if _, key := UnsupportedKey(mesh, c.format); key != "" || mesh.Networks[0].Overlay != c.want {
 			t.Errorf("%s: overlay is %v, want %v; unsupported key %q", name, mesh.Networks[0].Overlay, c.want, key)
 		}

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -42,7 +43,7 @@ func (p *pair) waits(t *testing.T, gates *converge.Gates, after time.Duration) b
 	if p.hold.Reason.ID != "" {
 		item = append(item, state.Holds.Set("shop/owner", p.hold))
 	}
-	s := state.New()
+	s := statetest.New()
 	if _, err := s.Try(time.Unix(1, 0), []state.Item{item}); err != nil {
 		t.Fatal(err)
 	}

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -65,7 +66,7 @@ func TestGate(t *testing.T) {
 					state.Put("ops/notify.1.1", 0, state.Task{ID: "ops/notify.1.1", Stack: "ops", Service: "notify", Spec: "job", Desired: state.DesiredRun}),
 					state.Set("ops/notify.1.1", state.Report{Phase: state.PhaseFailed, Reason: why}))
 			}
-			s := state.New()
+			s := statetest.New()
 			data, err := state.Encode(state.Command{At: time.Unix(0, 0).UTC(), Items: []state.Item{append(items, state.Set("r1", release))}})
 			if err != nil {
 				t.Fatal(err)

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -37,7 +38,7 @@ type fleet struct {
 
 func (f *fleet) play(t *testing.T) (restarts []int) {
 	t.Helper()
-	f.log = state.New()
+	f.log = statetest.New()
 	spec := manifest.Service{Name: "web", Containers: []manifest.Container{{Name: "web"}}}
 	spec.Update.Deadline = manifest.Duration(deadlineSeconds * time.Second)
 	for i := range f.replicas {

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -32,7 +33,7 @@ func TestNewValuesOfSealedVariables(t *testing.T) {
 		"a commit changes a SOPS one": {"KEY", -time.Second, spec("2", "KEY", "USER"), false, true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			log := state.New()
+			log := statetest.New()
 			_, err := log.Try(rendered, []state.Item{{
 				state.Set(secret, state.Secret{Ref: "2", Stack: "shop"}),
 				state.Set(state.FormerSecret(secret, "1"), state.Secret{Ref: "1", Stack: "shop", SetAt: rendered}),

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -61,7 +62,7 @@ func observe(t *testing.T, services ...service) (*state.View, []endpoints.Servic
 			item = append(item, state.Set(task.ID, task), state.Set(task.ID, report))
 		}
 	}
-	s := state.New()
+	s := statetest.New()
 	if _, err := s.Try(time.Time{}, []state.Item{item}); err != nil {
 		t.Fatal(err)
 	}

@@ -3,7 +3,7 @@ package forecast
 import (
 	"testing"
 
-	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 )
 
 func TestNarrowAllowLists(t *testing.T) {
@@ -20,7 +20,7 @@ func TestNarrowAllowLists(t *testing.T) {
 		"rule=Host(`a.test`) && ClientIP(`192.168.1.0/24`)":                true,
 		"bind 192.168.1.5\nallow-query { 192.168.1.0/24; };":               false,
 	} {
-		if got := hasNarrowList(state.New().View(), []string{text}); got != want {
+		if got := hasNarrowList(statetest.New().View(), []string{text}); got != want {
 			t.Errorf("%q: got %t, want %t", text, got, want)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -109,7 +110,7 @@ func BenchmarkPlaceAndApply(b *testing.B) {
 	farm, asks := farm(1000), load(100_000)
 	placed := 0
 	for b.Loop() {
-		s, board, index := state.New(), schedule.NewBoard(farm, schedule.Options{}), uint64(0)
+		s, board, index := statetest.New(), schedule.NewBoard(farm, schedule.Options{}), uint64(0)
 		for i, a := range asks {
 			stack := fmt.Sprint("stack", i)
 			var item state.Item

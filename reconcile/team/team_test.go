@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/team"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -42,7 +43,7 @@ func cluster(t *testing.T) *state.View {
 		item = append(item, state.Set(st.Name, state.Release{Stack: *st, Services: map[string]string{"web": st.Name}}),
 			state.Set(st.Name, state.Stack{Name: st.Name, Source: source, Applied: &state.Applied{Release: st.Name}}))
 	}
-	empty := state.New().View()
+	empty := statetest.New().View()
 	fork := state.Fork(empty)
 	if _, err := fork.Try(empty.At, []state.Item{item}); err != nil {
 		t.Fatal(err)

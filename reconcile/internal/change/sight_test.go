@@ -3,7 +3,7 @@ package change
 import (
 	"testing"
 
-	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -26,7 +26,7 @@ func TestOnlyServicesOfOneMachineHandOver(t *testing.T) {
 			return s
 		}
 		for node, want := range map[string]bool{"nas": true, "": true, "vps": c.spansMachines} {
-			if got := linkSpecs(service("old", "nas"), service("new", node)).needsStop(state.New().View()); got != want {
+			if got := linkSpecs(service("old", "nas"), service("new", node)).needsStop(statetest.New().View()); got != want {
 				t.Errorf("%s from nas to %q: the old service must stop: %v, want %v", name, node, got, want)
 			}
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/api/report"
 	"github.com/gitopsd/gitopsd/fixtures/kit/scenario"
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
@@ -20,7 +21,7 @@ import (
 // planChange accepts one gitops.yaml in a log of the given format, and returns the plan of another as text and as a comment.
 func planChange(t *testing.T, format int, before, after *settings.File) (text, comment string) {
 	t.Helper()
-	log, now := state.New(), plan.Now{Log: time.Unix(100, 0), Wall: time.Unix(100, 0)}
+	log, now := statetest.New(), plan.Now{Log: time.Unix(100, 0), Wall: time.Unix(100, 0)}
 	apply := func(items ...state.Item) {
 		data, err := state.Encode(state.Command{Format: format, At: now.Log, Items: items})
 		if err == nil {
