@@ -133,7 +133,7 @@ func (l *leader) restartJoined(ctx context.Context, op api.Operation) (api.Resul
 	if host == nil { // a commit came in between
 		return l.restartServices(ctx, op, nil)
 	}
-	if err := converge.CheckJoined(v, op.Stack, host, op.Service); err != nil {
+	if err := converge.CheckJoined(op.Stack, host, op.Service); err != nil {
 		return api.Result{}, api.Conflictf("%v", err)
 	}
 	if op.Fresh {

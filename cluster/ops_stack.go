@@ -83,7 +83,7 @@ func (l *leader) restartServices(
 	var known []string
 	var jobs, startsFresh []string
 	var delay, leaving string
-	request := images.Request{Stack: op.Stack, Images: refs, IsRestart: true, IsFresh: op.Fresh}
+	request := images.Request{Stack: op.Stack, Images: refs, IsRestart: true}
 	refresh, err := operate.Refresh(v, request, l.Now().Log)
 	if err != nil {
 		refresh.Message = err.Error()

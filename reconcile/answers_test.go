@@ -116,16 +116,17 @@ func (w *world) describeSockets(r *state.Report, t state.Task) {
 	slices.Sort(r.Sockets.Open)
 }
 
-// onlyTracksDowntime reports whether a plan writes nothing that an older log format has. Such a plan is not printed,
-// so that a scenario has the same output in both formats.
+// onlyTracksDowntime reports whether a plan only updates what services record about their answers, such as
+// their downtime. Such a plan is not printed.
 func (w *world) onlyTracksDowntime(p plan.Plan) bool {
+	const withoutAnswers = 6 // the last log format without those fields
 	return len(p.Steps) == 0 && !slices.ContainsFunc(slices.Concat(p.Items...), func(c state.Change) bool {
 		var next state.Service
 		stored := w.view().Services.Ref(c.Key)
 		if c.Table != "services" || stored == nil || json.Unmarshal(c.Object, &next) != nil {
 			return true
 		}
-		return !state.ForFormat(&next, state.AnswersFormat-1).Equal(state.ForFormat(&stored.Value, state.AnswersFormat-1))
+		return !state.ForFormat(&next, withoutAnswers).Equal(state.ForFormat(&stored.Value, withoutAnswers))
 	})
 }
 

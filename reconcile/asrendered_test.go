@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/fixtures/kit/scenario"
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -23,14 +24,15 @@ func TestShimsSpareNewStacks(t *testing.T) {
 		{"SOPS boolean", "env.A=False", "env.A=false", []manifest.FormerMount{{Container: "web", Env: "A=False"}}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			for _, format := range []int{state.CausesFormat - 1, state.Format} {
-				w := newSourceWorld(t, format)
+			for _, isNew := range []bool{false, true} {
+				w := newSourceWorld(t)
 				w.deploysAsRendered("c1", c.first, nil)
-				w.format = state.Format
-				w.put(state.Put("n1", 0, state.Node{Name: "n1"}))
+				if !isNew {
+					w.unmarkShop()
+				}
 				for _, commit := range []string{"c2", "c3"} { // a shim lasts
-					if got, isNew := w.deploysAsRendered(commit, c.second, c.former), format == state.Format; got != isNew {
-						t.Errorf("first deployed in format %d: %s is deployed as rendered: %t", format, commit, got)
+					if got := w.deploysAsRendered(commit, c.second, c.former); got != isNew {
+						t.Errorf("first deployed by this release: %t; %s is deployed as rendered: %t", isNew, commit, got)
 					}
 				}
 			}
@@ -40,18 +42,24 @@ func TestShimsSpareNewStacks(t *testing.T) {
 
 // A port that was already written in the files at the upgrade is no default of an earlier release.
 func TestUpgradeRemembersWrittenPort(t *testing.T) {
-	w := newSourceWorld(t, state.CausesFormat-1)
+	w := newSourceWorld(t)
 	w.deploysAsRendered("c1", "route=80", nil)
-	w.format = state.Format
-	w.put(state.Put("n1", 0, state.Node{Name: "n1"}))
+	w.unmarkShop()
 	w.deploysAsRendered("c1", "route=80", nil)
 	if !w.deploysAsRendered("c2", "route", nil) {
 		t.Error("the route stays on port 80")
 	}
 }
 
-func newSourceWorld(t *testing.T, format int) *world {
-	w := &world{t: t, state: state.New(), now: time.Unix(1, 0), format: format}
+// unmarkShop makes the stack shop look as if a release before log format 7 had deployed it.
+func (w *world) unmarkShop() {
+	stack := w.view().Stacks.Ref("shop").Value
+	stack.AsRendered = false
+	w.put(state.Set("shop", stack))
+}
+
+func newSourceWorld(t *testing.T) *world {
+	w := &world{t: t, state: statetest.New(), now: time.Unix(1, 0)}
 	w.put(state.Put("fleet", 0, state.Source{Name: "fleet", Yes: true}))
 	return w
 }

@@ -71,13 +71,10 @@ func (s *serviceRun) excuseRoomless(svc *state.Service, target *manifest.Service
 	}
 }
 
-// placedFormat is the first log format with [state.Service.Placed].
-const placedFormat = 13
-
 // recordPlaced remembers which slots have had a task, because one that a drain has emptied looks like one that never
 // found room. Slots are filled in order, so one number is enough.
 func (s *serviceDraft) recordPlaced() {
-	isNeeded := s.target.Autoscale != nil && s.target.Disruption != manifest.Disruption{} && s.v.Format >= placedFormat
+	isNeeded := s.target.Autoscale != nil && s.target.Disruption != manifest.Disruption{}
 	placed := 0
 	for _, slot := range s.withSuccessors {
 		if !isNeeded || slot.Extra {

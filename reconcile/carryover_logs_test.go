@@ -22,14 +22,12 @@ func TestCarryOverLogDrivers(t *testing.T) {
 	for name, c := range map[string]struct {
 		reported manifest.Problem
 		image    string
-		format   int
 		ships    bool
 	}{
-		"an upgrade changes nothing": {ignored, "a", 5, false},
-		"nor does the next sync":     {manifest.Problem{Rule: "log-driver-pending"}, "a", 5, false},
-		"a change enables it":        {ignored, "b", 5, true},
-		"a new driver applies":       {manifest.Problem{}, "a", 5, true},
-		"old nodes get no sink":      {manifest.Problem{}, "b", 4, false},
+		"an upgrade changes nothing": {ignored, "a", false},
+		"nor does the next sync":     {manifest.Problem{Rule: "log-driver-pending"}, "a", false},
+		"a change enables it":        {ignored, "b", true},
+		"a new driver applies":       {manifest.Problem{}, "a", true},
 	} {
 		store, wanted := statetest.New(), state.Wanted{Release: "r", Problems: []manifest.Problem{c.reported}}
 		if _, err := store.Try(time.Unix(1, 0), []state.Item{{
@@ -41,7 +39,7 @@ func TestCarryOverLogDrivers(t *testing.T) {
 		}
 		want := web(c.image, manifest.Logging{MaxFile: 2, Sink: &manifest.LogSink{Driver: manifest.LogLoki}})
 		b := &manifest.Bundle{Stacks: []manifest.Stack{{Name: "shop", Services: []manifest.Service{want}}}}
-		if b = accept.CarryOver(store.View(), b, c.format); !c.ships {
+		if b = accept.CarryOver(store.View(), b); !c.ships {
 			want = web(c.image, manifest.Logging{})
 		}
 		if got := b.Stacks[0].Services[0]; manifest.Hash(got) != manifest.Hash(want) || c.ships == (len(b.Problems) > 0) {

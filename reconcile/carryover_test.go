@@ -23,15 +23,13 @@ func TestCarryOver(t *testing.T) {
 	for _, c := range []struct {
 		name                     string
 		deployed, rendered, want manifest.Service
-		format                   int
 		notice                   string
 	}{
-		{"an upgrade keeps the mount", web("a", content), web("a", data, "x"), web("a", content), 5, "mount-kept"},
-		{"a replacement updates it", web("a", content), web("b", data, "x"), web("b", data, "x"), 5, ""},
-		{"data stays data", web("a", data), web("a", data), web("a", data), 5, ""},
-		{"marks stay", web("a", data, "x"), web("a", data, "x"), web("a", data, "x"), 5, ""},
-		{"old nodes get no marks", web("a", data), web("b", data, "x"), web("b", data), 4, ""},
-		{"a changed seed", web("a", seed("1")), web("a", seed("2")), web("a", seed("2")), 5, "seed-changed"},
+		{"an upgrade keeps the mount", web("a", content), web("a", data, "x"), web("a", content), "mount-kept"},
+		{"a replacement updates it", web("a", content), web("b", data, "x"), web("b", data, "x"), ""},
+		{"data stays data", web("a", data), web("a", data), web("a", data), ""},
+		{"marks stay", web("a", data, "x"), web("a", data, "x"), web("a", data, "x"), ""},
+		{"a changed seed", web("a", seed("1")), web("a", seed("2")), web("a", seed("2")), "seed-changed"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			store := statetest.New()
@@ -49,7 +47,7 @@ func TestCarryOver(t *testing.T) {
 				b.FormerMounts = map[string][]manifest.FormerMount{"shop": {{Container: "web", Mount: content}}}
 			}
 			before := manifest.Hash(b)
-			got, notices := accept.CarryOver(store.View(), b, c.format), ""
+			got, notices := accept.CarryOver(store.View(), b), ""
 			for _, p := range got.Problems {
 				notices += p.Rule
 			}
@@ -59,7 +57,7 @@ func TestCarryOver(t *testing.T) {
 			if c.notice != "" && manifest.EffectOf(&c.deployed, &c.want) == manifest.Replace {
 				t.Error("the tasks are replaced")
 			}
-			again := accept.CarryOver(store.View(), got, c.format)
+			again := accept.CarryOver(store.View(), got)
 			if manifest.Hash(b) != before || manifest.Hash(again) != manifest.Hash(got) {
 				t.Error("CarryOver modifies its input or is not idempotent")
 			}
@@ -85,7 +83,7 @@ func TestCarryOverKeepsAFormerVariable(t *testing.T) {
 		b := accept.CarryOver(store.View(), &manifest.Bundle{
 			Stacks:       []manifest.Stack{{Name: "shop", Services: []manifest.Service{web(image, "false")}}},
 			FormerMounts: map[string][]manifest.FormerMount{"shop": {{Container: "web", Env: "OPEN=False"}}},
-		}, 0)
+		})
 		got := b.Stacks[0].Services[0].Main().Env["OPEN"]
 		for _, p := range b.Problems {
 			got += " " + p.Rule

@@ -17,7 +17,7 @@ import (
 
 // runDataCommand runs the commands of TestReconcile that concern data and images:
 //
-//	log format=N        write entries of that format from now on
+//	omit-volumes        reports lack the volumes of images from now on, as those of 0.1.0 did
 //	tag IMAGE DIGEST    move a tag in the registry
 //	digests             show the digest of each task
 //	refresh STACK       resolve the stack's tags again
@@ -27,8 +27,8 @@ import (
 func (w *world) runDataCommand(d *datadriven.TestData, arg func(int) string) {
 	v := w.view()
 	switch d.Cmd {
-	case "log":
-		d.ScanArgs(w.t, "format", &w.format)
+	case "omit-volumes":
+		w.omitsVolumes = true
 	case "tag":
 		if w.tags == nil {
 			w.tags = map[string]string{}
@@ -88,7 +88,7 @@ func (w *world) describeImage(r *state.Report, t state.Task) {
 	spec := &v.Specs.Ref(t.Spec).Value.Service
 	last, _ := v.Reports.Get(t.ID)
 	r.Images[t.Service] = cmp.Or(last.Value.Images[t.Service], t.Images[t.Service], w.builtDigest(t), w.resolve(spec.Main().Image))
-	if v.Format >= 5 {
+	if !w.omitsVolumes {
 		r.Volumes = scenario.ImageVolumes(spec)
 	}
 }

@@ -58,7 +58,7 @@ func TestEmptyStartsCompareDirectories(t *testing.T) {
 		{"volume:pg:/lib", "volume:pg:/lib volume:pg+other:/lib/db", true},
 		{"volume:pg:/data", "volume:pg:/elsewhere", false},
 	} {
-		w := vipWorld(t, state.Format)
+		w := vipWorld(t)
 		w.deployRouted("fleet", mountingStack(c.before))
 		w.deployRouted("fleet", mountingStack(c.after))
 		waiting := w.awaitedApprovals()
@@ -69,7 +69,7 @@ func TestEmptyStartsCompareDirectories(t *testing.T) {
 }
 
 func TestNameOfAClaimIsNotAPath(t *testing.T) {
-	w := vipWorld(t, state.Format)
+	w := vipWorld(t)
 	for _, image := range []string{"web:1", "web:2"} {
 		stacks := mountingStack("anonymous:web/store:/d")
 		c := &stacks[0].Services[0].Containers[0]
@@ -82,7 +82,7 @@ func TestNameOfAClaimIsNotAPath(t *testing.T) {
 }
 
 func TestExternalVolumesSteerPlacement(t *testing.T) {
-	w := vipWorld(t, state.Format)
+	w := vipWorld(t)
 	found := func(node string, hasData map[string]bool) {
 		w.put(state.FoundVolumes.OnNode(node).Set(state.FoundVolumesName, state.Directories{HasData: hasData}))
 	}
@@ -110,7 +110,7 @@ func TestExternalVolumesSteerPlacement(t *testing.T) {
 }
 
 func TestRemovedStacksLeaveTheirOwner(t *testing.T) {
-	w := vipWorld(t, state.Format)
+	w := vipWorld(t)
 	others := routedStacks("a b c")
 	w.deployRouted("fleet", append(mountingStack("volume:pg:/data"), others...))
 	w.deployRouted("fleet", others)

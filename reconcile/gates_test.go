@@ -15,6 +15,5 @@ func (w *world) gate(t state.Task) state.Reason {
 		return state.Reason{}
 	}
 	spec, _ := w.view().Specs.Get(t.Spec)
-	waiting := state.Report{Reason: converge.Gate(w.view(), t, &spec.Value.Service, report)}
-	return state.ForFormat(&waiting, w.view().Format).Reason
+	return converge.Gate(w.view(), t, &spec.Value.Service, report)
 }

@@ -156,13 +156,11 @@ func TestImageChecksRestartUntilAnUpgradedStackChanges(t *testing.T) {
 	w.put(state.Set("shop", stored.Value))
 	for _, c := range []struct {
 		image    string
-		format   int
 		isStored bool
-	}{{"web:1", 0, false}, {"web:2", state.ImageChecksFormat - 1, false}, {"web:2", 0, false}, {"web:3", 0, true}, {"web:3", 0, true}} {
+	}{{"web:1", false}, {"web:2", true}, {"web:2", true}} {
 		in := intake(t, "one", "c"+c.image[4:], "shop\n  web "+c.image)
-		in.Format = c.format
 		in.Bundle.Stacks[0].Services[0].RestartUnhealthy = true
-		in.Bundle = accept.CarryOver(w.view(), in.Bundle, c.format)
+		in.Bundle = accept.CarryOver(w.view(), in.Bundle)
 		w.accept(in)
 		spares := w.view().Stacks.Ref("shop").Value.SparesUnhealthy
 		if isStored := in.Bundle.Stacks[0].Services[0].RestartUnhealthy; isStored != c.isStored || spares != c.isStored {

@@ -110,7 +110,7 @@ func (s *serviceRun) inheritedBaseline(hash string) *state.Baseline {
 	if key := s.changes.ServingPredecessor(&s.next, next); key != "" {
 		return answers.Baseline(s.v, key)
 	}
-	if key := s.changes.FormerSelf(&s.next, next); key != "" && !next.Job() && s.v.Format >= state.TiesFormat {
+	if key := s.changes.FormerSelf(&s.next, next); key != "" && !next.Job() {
 		if former := answers.Baseline(s.v, key); former != nil {
 			return &state.Baseline{Open: former.Open}
 		}

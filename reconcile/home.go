@@ -41,19 +41,7 @@ func (s *serviceRun) homeNode(target *manifest.Service, slot int) string {
 
 // homeVolume returns a volume that ties a slot to a node, or nil. A removed node still counts.
 func (s *serviceRun) homeVolume(target *manifest.Service, slot int) *state.Volume {
-	return s.findHome(s.localData(), target, slot).Volume
-}
-
-func (d *decision) findHome(local data.Service, spec *manifest.Service, slot int) data.Home {
-	home := local.FindHome(spec, slot)
-	if home.Volume != nil || home.Blocker.ID != "" {
-		return home
-	}
-	written := d.writtenHome(local, spec, slot)
-	if written != nil && local.HomeOfLinked(local.LinkedServices(spec)) == "" {
-		home.Volume = written
-	}
-	return home
+	return s.localData().FindHome(target, slot).Volume
 }
 
 // checkUpdate returns why the service must keep its current spec: its slots could not get their data under the wanted
@@ -121,7 +109,7 @@ func (s *serviceRun) restrictToData(ask *schedule.Ask, slot int) state.Reason {
 	if ask.Spec.IsGlobal() {
 		return local.CheckGlobalCopy(ask.Spec, ask.Node, len(s.slotNodes))
 	}
-	home := s.findHome(local, ask.Spec, slot)
+	home := local.FindHome(ask.Spec, slot)
 	ask.Home = home.Node()
 	var linked []data.User
 	if home.Volume == nil && home.Blocker.ID == "" && s.v.Nodes.Len() > 1 {
@@ -222,10 +210,10 @@ func (s *serviceRun) findExternal(spec *manifest.Service) (node string, blocker 
 }
 
 // workCopySources returns the writable repository paths that a service mounts, or only those that it may write to.
-func workCopySources(spec *manifest.Service, onlyWritten bool) (sources []string) {
+func workCopySources(spec *manifest.Service) (sources []string) {
 	for i := range spec.Containers {
 		for k := range spec.Containers[i].Mounts {
-			if m := &spec.Containers[i].Mounts[k]; m.Checkout && (!onlyWritten || !m.ReadOnly) {
+			if m := &spec.Containers[i].Mounts[k]; m.Checkout {
 				sources = append(sources, m.Source)
 			}
 		}
@@ -234,7 +222,7 @@ func workCopySources(spec *manifest.Service, onlyWritten bool) (sources []string
 }
 
 func (s *stackRun) noteWorkCopies(spec *manifest.Service, node string) {
-	for _, source := range workCopySources(spec, false) {
+	for _, source := range workCopySources(spec) {
 		if s.workCopyNodes == nil {
 			s.workCopyNodes = map[string]string{}
 		}
@@ -249,14 +237,14 @@ func (s *serviceRun) nodeWithFiles(spec *manifest.Service, slot int) string {
 	if svc := s.v.Services.Ref(s.key); svc != nil && svc.Value.StoppedOn[slot] != "" {
 		return svc.Value.StoppedOn[slot]
 	}
-	sources := workCopySources(spec, false)
+	sources := workCopySources(spec)
 	if len(sources) == 0 || spec.Replicas > 1 || spec.Autoscale != nil {
 		return ""
 	}
 	isShared := func(source string) bool { return slices.Contains(sources, source) }
 	for _, e := range s.v.Tasks.Below(s.name + "/") {
 		other, ok := s.spec(e.Value.Spec)
-		if ok && e.Value.Desired != state.DesiredStop && slices.ContainsFunc(workCopySources(other, false), isShared) {
+		if ok && e.Value.Desired != state.DesiredStop && slices.ContainsFunc(workCopySources(other), isShared) {
 			return e.Value.Node
 		}
 	}
@@ -266,34 +254,4 @@ func (s *serviceRun) nodeWithFiles(spec *manifest.Service, slot int) string {
 		}
 	}
 	return ""
-}
-
-// writtenHome keeps a single replica with its written files during an upgrade from 0.4.0, until the log format allows
-// their volume to be recorded.
-func (d *decision) writtenHome(local data.Service, spec *manifest.Service, slot int) (home *state.Volume) {
-	if d.v.Format >= state.WorkCopyVolumeFormat {
-		return nil
-	}
-	sources := workCopySources(spec, true)
-	if len(sources) == 0 || spec.IsGlobal() || spec.Replicas > 1 || spec.Autoscale != nil || spec.JoinedService() != "" {
-		return nil
-	}
-	current := map[string]bool{}
-	for _, t := range d.v.TasksIn(state.SlotKey(local.Key, slot)) {
-		current[t.Value.Node] = true
-	}
-	for node, written := range volumes.WrittenTo(d.v, local.Stack) {
-		isCandidate := len(written.Files) > 0 && slices.Contains(sources, written.Source) && d.ix.nodes.MeetsConstraints(spec, node)
-		if isCandidate && (home == nil || current[node] && !current[home.Node]) {
-			home = &state.Volume{Name: written.Source, Kind: volumes.WrittenKind, Stack: local.Stack, Node: node}
-		}
-	}
-	return home
-}
-
-// explainWrittenHome says why a service waits for a node, which is described by where.
-func explainWrittenHome(home *state.Volume, where string) state.Reason {
-	return awaitNodeReason("the files that it wrote to %s are on %s", home.Name, where).
-		Advise("To start it elsewhere without them, " +
-			"add a placement constraint that excludes that node, or mount the path with :ro")
 }

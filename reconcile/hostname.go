@@ -15,7 +15,7 @@ import (
 func (s *serviceRun) keepHostname(svc *state.Service, target *manifest.Service, slot int) (string, state.Item) {
 	key := state.SlotKey(s.key, slot)
 	own, _ := state.Hostnames.Get(s.v, key)
-	isNew := svc.Stable == "" && !s.isKept && s.v.Format >= state.TiesFormat
+	isNew := svc.Stable == "" && !s.isKept
 	if !isNew || target.Job() || target.Hostname != "" || len(data.Mounts(&s.release.Stack, target, nil)) == 0 {
 		return own.Value, nil
 	}

@@ -78,13 +78,10 @@ func (s *serviceRun) pinnedDigests(hash string, spec *manifest.Service) map[stri
 	return out
 }
 
-// imageWaitFormat is the first log format with [state.Task.AwaitsImage].
-const imageWaitFormat = 8
-
 // trackImageWait updates a task of a rollout that has begun or ceased to wait for its image.
 func (s *serviceRun) trackImageWait(t *rollout.Task, svc *state.Service) {
 	awaits := svc.Step != state.StepDone && t.IsPulling()
-	if awaits == t.AwaitsImage || t.Desired == state.DesiredStop || s.v.Format < imageWaitFormat {
+	if awaits == t.AwaitsImage || t.Desired == state.DesiredStop {
 		return
 	}
 	t.AwaitsImage = awaits

@@ -27,31 +27,26 @@ func TestKeepDeployed(t *testing.T) {
 		"not for a newer commit": {{"c2", "new", true, "new"}},
 		"only once":              {{"c1", "old", true, "old"}, {"c1", "set", true, "set"}},
 	} {
-		for _, format := range []int{state.CausesFormat - 1, state.Format} {
-			if name == "only once" && format < state.CausesFormat { // an older node could not keep the mark
-				continue
+		w := newSourceWorld(t)
+		w.deploysAsRendered("c1", "env.A=old", nil)
+		for i, s := range steps {
+			in, err := scenario.Intake("fleet", s.commit, "shop\n  web web:1 env.A="+s.value)
+			if err != nil {
+				t.Fatal(err)
 			}
-			w := newSourceWorld(t, format)
-			w.deploysAsRendered("c1", "env.A=old", nil)
-			for i, s := range steps {
-				in, err := scenario.Intake("fleet", s.commit, "shop\n  web web:1 env.A="+s.value)
-				if err != nil {
-					t.Fatal(err)
-				}
-				if s.value == "" {
-					in.Bundle.Stacks = nil
-				}
-				in.Bundle, in.Compared = compat.KeepDeployed(w.view(), in.Bundle, s.isFirst), true
-				w.propose(accept.Revision(w.view(), in))
-				stack := w.view().Stacks.Ref("shop").Value
-				applied, _ := w.view().Rendered(stack.Applied.Release)
-				hasNotice := slices.ContainsFunc(stack.Wanted.Problems, func(p manifest.Problem) bool { return p.Rule == manifest.RuleKept })
-				if got := applied.Services[0].Main().Env["A"]; got != s.want || hasNotice != (s.want != s.value) {
-					t.Errorf("%s, format %d, step %d: A is %s, want %s; the notice: %t", name, format, i, got, s.want, hasNotice)
-				}
-				if again := accept.Revision(w.view(), in); !again.Empty() {
-					t.Errorf("%s, format %d, step %d does not settle", name, format, i)
-				}
+			if s.value == "" {
+				in.Bundle.Stacks = nil
+			}
+			in.Bundle, in.Compared = compat.KeepDeployed(w.view(), in.Bundle, s.isFirst), true
+			w.propose(accept.Revision(w.view(), in))
+			stack := w.view().Stacks.Ref("shop").Value
+			applied, _ := w.view().Rendered(stack.Applied.Release)
+			hasNotice := slices.ContainsFunc(stack.Wanted.Problems, func(p manifest.Problem) bool { return p.Rule == manifest.RuleKept })
+			if got := applied.Services[0].Main().Env["A"]; got != s.want || hasNotice != (s.want != s.value) {
+				t.Errorf("%s, step %d: A is %s, want %s; the notice: %t", name, i, got, s.want, hasNotice)
+			}
+			if again := accept.Revision(w.view(), in); !again.Empty() {
+				t.Errorf("%s, step %d does not settle", name, i)
 			}
 		}
 	}
@@ -59,7 +54,7 @@ func TestKeepDeployed(t *testing.T) {
 
 func TestCorrectionsOfOtherFormatsKeepNoComposeStack(t *testing.T) {
 	for format, want := range map[string]string{"": "new", "kubernetes": "old"} {
-		w := newSourceWorld(t, state.Format)
+		w := newSourceWorld(t)
 		w.deploysAsRendered("c1", "env.A=old", nil)
 		source := w.view().Sources.Ref("fleet").Value
 		source.Reading = 1
@@ -77,7 +72,7 @@ func TestCorrectionsOfOtherFormatsKeepNoComposeStack(t *testing.T) {
 
 // Release 0.10.0 has reading 4, in which an HTTPRoute's `add` replaced a header.
 func TestKubernetesStackOfTheLastReleaseIsKept(t *testing.T) {
-	w := newSourceWorld(t, state.Format)
+	w := newSourceWorld(t)
 	w.deploysAsRendered("c1", "env.A=old", nil)
 	source := w.view().Sources.Ref("fleet").Value
 	source.Reading = 4
@@ -95,7 +90,7 @@ func TestKubernetesStackOfTheLastReleaseIsKept(t *testing.T) {
 // ${GITOPS_COMMIT:-dev} was dev up to reading 4.
 func TestUpgradeKeepsAStackThatUsesTheCommit(t *testing.T) {
 	for commit, want := range map[string]string{"c1": "dev", "c2": "c2"} {
-		w := newSourceWorld(t, state.Format)
+		w := newSourceWorld(t)
 		w.deploysAsRendered("c1", "env.A=dev", nil)
 		source := w.view().Sources.Ref("fleet").Value
 		source.Reading = 4

@@ -42,7 +42,7 @@ func TestFormerlyIgnoredKeysWaitForACommit(t *testing.T) {
 		for range 2 { // the second time, the notice is that of this version
 			same := render("web:1")
 			use(&same.Bundle.Stacks[0])
-			same.Bundle = accept.CarryOver(w.view(), same.Bundle, 0)
+			same.Bundle = accept.CarryOver(w.view(), same.Bundle)
 			if manifest.Hash(&same.Bundle.Stacks[0]) != want {
 				t.Errorf("%s: the upgrade alone changed the stack", notice)
 			}
@@ -53,7 +53,7 @@ func TestFormerlyIgnoredKeysWaitForACommit(t *testing.T) {
 		next := render("web:2")
 		use(&next.Bundle.Stacks[0])
 		want = manifest.Hash(&next.Bundle.Stacks[0])
-		if got := accept.CarryOver(w.view(), next.Bundle, 0); manifest.Hash(&got.Stacks[0]) != want {
+		if got := accept.CarryOver(w.view(), next.Bundle); manifest.Hash(&got.Stacks[0]) != want {
 			t.Errorf("%s: the key stayed dormant although tasks are replaced", notice)
 		}
 	}

@@ -30,7 +30,6 @@ func (w *world) deployPods(commit, text string, edit func(*manifest.Stack)) (isP
 		stack.Services[i].DNS.Domain = "cluster.local"
 	}
 	edit(stack)
-	in.Format = w.format
 	source := w.view().Sources.Ref("fleet").Value
 	source.Approved = in.Bundle.Revision.Commit
 	w.put(state.Set("fleet", source))
@@ -65,7 +64,7 @@ func TestPruningSparesClaims(t *testing.T) {
 		"of an earlier release": {(*manifest.Stack).DropLifetimes, (*manifest.Stack).DropLifetimes, none, false},
 	} {
 		for _, next := range []string{rest, "blog\n  blog blog:1"} {
-			w := vipWorld(t, state.Format)
+			w := vipWorld(t)
 			w.deployPods("c1", rest+"\n  db db:1 volume=data", c.first)
 			w.deployPods("c2", rest+"\n  db db:1 volume=data", c.second)
 			isPlanned, isDeleted := w.deployPods("c3", next, c.last)
@@ -81,13 +80,15 @@ func TestServiceKeepsItsAddress(t *testing.T) {
 		s.ClusterIPs = []string{"api"}
 		s.Services[0].Frontends = []manifest.Frontend{{Name: "api"}}
 	}
-	w := vipWorld(t, state.LifetimesFormat-1)
+	w := vipWorld(t)
 	addresses := func() []state.ClusterIP { return w.view().Stacks.Ref("shop").Value.ClusterIPs }
-	w.deployPods("c1", "shop\n  old web:1", withService)
+	w.deployPods("c1", "shop\n  old web:1", func(s *manifest.Stack) { // as an earlier release rendered it
+		withService(s)
+		s.DropLifetimes()
+	})
 	want := []state.ClusterIP{{Name: "api", Network: "shop_default", Addr: w.shopVIP("old")}}
 	tasks := w.shopTasks()
 
-	w.format = state.Format
 	if w.deployPods("c1", "shop\n  old web:1", withService); addresses() != nil {
 		t.Errorf("the upgrade alone gave %v", addresses())
 	}
@@ -105,7 +106,7 @@ func TestServiceKeepsItsAddress(t *testing.T) {
 
 func TestCollectKeepsTheSecretOfARoute(t *testing.T) {
 	const name = manifest.SealedPrefix + "shop/shop/Secret/tls/tls.crt"
-	w := vipWorld(t, state.Format)
+	w := vipWorld(t)
 	w.put(state.Set(name, state.Secret{Name: name, Stack: "shop", Ref: "one"}))
 	w.deployPods("c1", "shop\n  web web:1", func(s *manifest.Stack) { s.Secrets = []manifest.Secret{{Name: name, Ref: "one"}} })
 	if w.propose(gc.Collect(w.view())); w.view().Secrets.Ref(name) == nil {
@@ -118,7 +119,7 @@ func TestPruningSparesAMovedClaim(t *testing.T) {
 	const other = "\nblog\n  blog blog:1"
 	claim := func(s *manifest.Stack) { s.Claims = map[string]manifest.Claim{s.Name + "_data": {}} }
 	for first, isUnrelated := range map[string]bool{other: false, other + " volume=data": true} {
-		w := vipWorld(t, state.Format)
+		w := vipWorld(t)
 		w.deployPods("c1", "shop prune-volumes=on\n  web web:1\n  db db:1 volume=data"+first, claim)
 		isPlanned, isDeleted := w.deployPods("c2", first[1:]+"\nshop prune-volumes=on\n  web web:1", claim)
 		if isPlanned != isUnrelated || isDeleted != isUnrelated {
@@ -128,7 +129,7 @@ func TestPruningSparesAMovedClaim(t *testing.T) {
 }
 
 func TestAdviceForAClaimInAnotherStack(t *testing.T) {
-	w := vipWorld(t, state.Format)
+	w := vipWorld(t)
 	w.deployPods("c1", "shop\n  web web:1\n  db db:1 volume=data", func(*manifest.Stack) {})
 	in, err := scenario.Intake("fleet", "c2", "blog\n  db db:1 volume=data\nshop\n  web web:1")
 	if err != nil {
@@ -145,7 +146,7 @@ func TestAdviceForAClaimInAnotherStack(t *testing.T) {
 // A Service whose selector changes takes its node port from one workload to another, and no task restarts.
 func TestPortMovesInPlaceWithoutAGap(t *testing.T) {
 	const blue, green = "shop\n  blue web:1 port=8080:80\n  green web:1", "shop\n  blue web:1\n  green web:1 port=8080:80"
-	w := vipWorld(t, state.Format)
+	w := vipWorld(t)
 	w.deployPods("c0", blue, func(*manifest.Stack) {})
 	tasks := w.shopTasks()
 	for i, text := range []string{green, blue} {
@@ -181,7 +182,7 @@ func selecting(workload int, service string) func(*manifest.Stack) {
 
 func TestServiceOutlivesAFailedUpdate(t *testing.T) {
 	for name, change := range map[string]func(*manifest.Stack){"switched": selecting(1, "api"), "renamed": selecting(0, "api2")} {
-		w := vipWorld(t, state.Format)
+		w := vipWorld(t)
 		w.deployPods("c1", "shop\n  blue web:1\n  green web:1", selecting(0, "api"))
 		before := endpoints.ClusterIPs(w.view())
 		w.deployPods("c2", "shop\n  blue web:1\n  green crash:1 order=start-first", change)

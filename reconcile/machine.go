@@ -46,7 +46,7 @@ func (s *stackRun) storeLook() {
 // trackResidence returns the change that records the node of a service that uses its host. It belongs in the service's
 // item, so that no task is deleted before that.
 func (s *serviceRun) trackResidence(isKnown bool, target *manifest.Service) state.Item {
-	if use := machine.UseOf(s.declarations, target); !use.IsAny() || s.v.Format < state.RecordsFormat {
+	if use := machine.UseOf(s.declarations, target); !use.IsAny() {
 		return nil
 	}
 	stored, exists := state.Residences.Get(s.v, s.key)

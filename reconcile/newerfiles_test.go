@@ -40,7 +40,7 @@ func TestPathWithNewerFilesWaits(t *testing.T) {
 		"back to old data": {[]string{second, first}, stale, "it uses /in/use"},
 		"back to others":   {[]string{second, first}, data.MountFinding{}, ""},
 	} {
-		w := vipWorld(t, state.Format)
+		w := vipWorld(t)
 		for _, mounts := range c.deployed {
 			w.acceptMounts(mounts, copied)
 			w.rest(func(*state.View) {})
@@ -60,7 +60,7 @@ func TestPathWithNewerFilesWaits(t *testing.T) {
 
 func TestCopyWaitsIfItsStackHasAGate(t *testing.T) {
 	for inUse, wantsApproval := range map[string]bool{"/srv/a": true, "": false} { // copied, or moved
-		w := vipWorld(t, state.Format)
+		w := vipWorld(t)
 		w.deployRouted("fleet", mountingStack("bind:/srv/a:/data"))
 		gated := mountingStack("bind:/srv/b:/data")
 		gated[0].Approval = true
@@ -74,7 +74,7 @@ func TestCopyWaitsIfItsStackHasAGate(t *testing.T) {
 
 func TestCopyGrowsStaleAfterARollback(t *testing.T) {
 	for _, newer := range []string{"", "/srv/a/db"} {
-		w := vipWorld(t, state.Format)
+		w := vipWorld(t)
 		w.deployRouted("fleet", mountingStack("bind:/srv/a:/data"))
 		broken := mountingStack("bind:/srv/b:/data")
 		broken[0].Services[0].Containers[0].Image = "missing:1"

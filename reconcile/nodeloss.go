@@ -244,10 +244,7 @@ func (s *serviceRun) checkDataNode(slot int, here bool, target *manifest.Service
 		return s.hostUser(target).ExplainPin(catalog.TaskNodeAwaited, nodes.DescribeAbsent(s.v, node)+". It resumes when the node returns").
 			Advise("To run it elsewhere, give it a constraint for another node, or run `gitopsctl node rm %s`", s.v.NodeName(node))
 	}
-	if vol.Kind == volumes.WrittenKind {
-		return explainWrittenHome(vol, nodes.DescribeAbsent(s.v, vol.Node))
-	}
-	for _, other := range s.findHome(s.localData(), target, slot).All {
+	for _, other := range s.localData().FindHome(target, slot).All {
 		if vol.Kind == manifest.MountAnonymous && other.Node == vol.Node { // users know a declared volume better
 			vol = other
 		}

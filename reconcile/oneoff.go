@@ -71,9 +71,6 @@ func BeginOneOff(v *state.View, stack, service, request string, now plan.Now) (s
 	return BeginOneOffAt(v, stack, service, request, version, now)
 }
 
-// oneOffHooksFormat is the first log format whose nodes do not kill a one-off task for its post_start hook.
-const oneOffHooksFormat = 14
-
 // BeginOneOffAt returns the change that creates a one-off task beside the first slot of a service. It allocates
 // addresses, so it must be committed in the decision loop.
 func BeginOneOffAt(v *state.View, stack, service, request string, version OneOffVersion, now plan.Now) (state.Item, error) {
@@ -89,7 +86,7 @@ func BeginOneOffAt(v *state.View, stack, service, request string, version OneOff
 	s := (&stackRun{decision: d, name: stack, entry: e, next: e.Value, release: *release}).newServiceRun(service)
 	s.declarations = &release.Stack
 	spec := operate.OneOffSpec(target)
-	if !target.IsPod() && v.Format >= oneOffHooksFormat {
+	if !target.IsPod() {
 		spec.Main().PostStart = target.Main().PostStart
 	}
 	t := state.Task{

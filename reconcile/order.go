@@ -26,7 +26,7 @@ import (
 // isOrdered reports whether the stack's services wait for each other, and for those of other stacks.
 func (s *stackRun) isOrdered() bool {
 	isUnfinished := s.next.Outcome.Kind == "" || s.next.Outcome.Kind == state.Stalled
-	return isUnfinished && !s.next.IsRollback() && s.v.Format >= state.TiesFormat
+	return isUnfinished && !s.next.IsRollback()
 }
 
 // findTurns records which services may not begin their updates yet.

@@ -71,7 +71,7 @@ func (p *serviceProgress) key() string { return state.ServiceKey(p.stack.name, p
 func (p *serviceProgress) isLeftOut() bool {
 	s := p.stack
 	staysOld := p.turn == turnNever || p.isRolledBack && p.svc.Step == state.StepDone
-	return s.isFailureHook(p.name) || s.isRepairedByRefresh(p.name, p.svc) || staysOld && s.isUndoneEarlier(p.name)
+	return s.isFailureHook(p.name) || staysOld && s.isUndoneEarlier(p.name)
 }
 
 // isReturning reports whether its data is being restored, or it recovers during the stack's rollback.

@@ -95,7 +95,7 @@ func isPausedForPlacement(svc *state.Service) bool {
 // refusalReason explains a placement that has found no node.
 func (d *decision) refusalReason(place schedule.Placement) state.Reason {
 	why := state.Reason{ID: catalog.TaskUnplaced, Message: place.Refusal}
-	if place.OverQuota && d.v.Format >= state.CausesFormat {
+	if place.OverQuota {
 		why.Cause.Code = state.CauseQuota
 	}
 	return why
@@ -211,10 +211,6 @@ func (s *serviceRun) inactiveHome(ask schedule.Ask, slot int) state.Reason {
 		status = "paused"
 	} else if e.Value.Availability != state.Drained {
 		return state.Reason{}
-	}
-	if home := s.homeVolume(ask.Spec, slot); home != nil && home.Kind == volumes.WrittenKind {
-		return plan.PassOn(catalog.TaskUnplaced, state.SlotKey(s.key, slot)+" cannot run: ",
-			explainWrittenHome(home, s.v.NodeName(ask.Home)+", which is "+status))
 	}
 	if user := s.hostUser(ask.Spec); s.homeVolume(ask.Spec, slot) == nil && user.IsAny() {
 		return plan.PassOn(catalog.TaskUnplaced, state.SlotKey(s.key, slot)+" cannot run: ",

@@ -216,7 +216,7 @@ func (d *decision) rankOf(stack, service string) (rank int, named bool) {
 // homeOfTask returns a volume that ties a task's slot to its node, or nil.
 func (d *decision) homeOfTask(t state.Task, spec *manifest.Service) *state.Volume {
 	declarations := data.StackOfTask(d.v, &t)
-	return d.findHome(d.locator().Service(t.Stack, t.Key(), declarations), spec, t.Slot).Volume
+	return d.locator().Service(t.Stack, t.Key(), declarations).FindHome(spec, t.Slot).Volume
 }
 
 // evict stops the victims of a preemption.

@@ -173,7 +173,7 @@ func (s *stackRun) removeStack() {
 			item = append(item, state.Delete[state.Secret](name, sec.Version))
 		}
 	}
-	if s.v.Format >= state.CausesFormat && volumes.HasVolumes(s.v, s.name) {
+	if volumes.HasVolumes(s.v, s.name) {
 		item = append(item, state.FormerOwners.Set(s.name, s.entry.Value.Source))
 	}
 	s.addStep(plan.Step{Action: plan.ActRemove, Cause: plan.CausePrune, Reason: why})

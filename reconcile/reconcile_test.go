@@ -14,6 +14,7 @@ import (
 	"github.com/cockroachdb/datadriven"
 
 	"github.com/gitopsd/gitopsd/fixtures/kit/scenario"
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/autoscale"
@@ -76,65 +77,35 @@ import (
 func TestReconcile(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
 		t.Parallel()
-		// During an upgrade, the log has no cause codes. The released sentences must give the same results.
-		for _, format := range []int{state.CausesFormat - 1, state.Format} {
-			if format < state.Format && strings.HasSuffix(path, "many-tasks") { // it is slow, and about sizes only
-				continue
-			}
-			if format < state.AnswersFormat && strings.Contains(path, "answers/") {
-				continue
-			}
-			if format < state.MachinesFormat && strings.Contains(path, "machines/") {
-				continue
-			}
-			if format < state.TriggersFormat && strings.Contains(path, "triggers/") {
-				continue
-			}
-			if format < state.CredentialsFormat && strings.Contains(path, "credentials/") {
-				continue
-			}
-			if format < state.MachinesFormat && strings.Contains(path, "listing/") {
-				continue
-			}
-			if text, _ := os.ReadFile(path); format < state.TiesFormat && strings.Contains(string(text), needsTies) {
-				continue
-			}
-			if text, _ := os.ReadFile(path); format < state.MachinesFormat && strings.Contains(string(text), "# Needs log format 11.") {
-				continue
-			}
-			w := &world{t: t, state: state.New(), now: time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC), last: map[string]accept.Intake{}}
-			w.format = format
-			if text, _ := os.ReadFile(path); regexp.MustCompile(`\nerrors |env\.CALLS`).Match(text) {
-				w.checker = &sites.Checker{}
-			}
-			w.defersIndexCheck = os.Getenv("INDEX_SOAK") == ""
-			datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
-				out := w.run(t, d)
-				w.checkIndexIfDue("after " + d.Pos)
-				return out
-			})
+		w := &world{t: t, state: statetest.New(), now: time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC), last: map[string]accept.Intake{}}
+		if text, _ := os.ReadFile(path); regexp.MustCompile(`\nerrors |env\.CALLS`).Match(text) {
+			w.checker = &sites.Checker{}
 		}
+		w.defersIndexCheck = os.Getenv("INDEX_SOAK") == ""
+		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
+			out := w.run(t, d)
+			w.checkIndexIfDue("after " + d.Pos)
+			return out
+		})
 	})
 }
 
-// needsTies marks a file whose results differ before log format 9.
-const needsTies = "# Needs log format 9."
-
 type world struct {
-	disks  state.HostLook // what each node has
-	t      *testing.T
-	state  *state.State
-	now    time.Time
-	led    time.Time         // when the present leader was elected
-	skew   time.Duration     // of its wall clock
-	gates  bool              // nodes wait for dependencies
-	format int               // of the log; 0 = the newest
-	tags   map[string]string // digests of tags that have moved
-	entry  uint64
-	index  reconcile.Index
-	last   map[string]accept.Intake // by source
-	from   string                   // source of the last commit
-	out    strings.Builder
+	disks state.HostLook // what each node has
+	t     *testing.T
+	state *state.State
+	now   time.Time
+	led   time.Time         // when the present leader was elected
+	skew  time.Duration     // of its wall clock
+	gates bool              // nodes wait for dependencies
+	tags  map[string]string // digests of tags that have moved
+	entry uint64
+	index reconcile.Index
+	last  map[string]accept.Intake // by source
+	from  string                   // source of the last commit
+	out   strings.Builder
+
+	omitsVolumes bool // see describeImage
 
 	defersIndexCheck bool // see checkIndex
 	isIndexCheckDue  bool
@@ -174,7 +145,7 @@ func (w *world) put(changes ...state.Change) {
 
 func (w *world) apply(c state.Command) {
 	w.t.Helper()
-	c.Format = cmp.Or(w.format, state.Format)
+	c.Format = state.Format
 	data, err := state.Encode(c.Adapt(w.view()))
 	if err != nil {
 		w.t.Fatal(err)
@@ -1006,9 +977,6 @@ func (w *world) checkIndexIfDue(when string) {
 // checkAdvice fails the test if a reason has lost its next step on the way to the status.
 func (w *world) checkAdvice(st status.StackStatus) {
 	w.t.Helper()
-	if w.view().Format < state.Format {
-		return
-	}
 	all := append([]state.Reason{st.Outcome.Reason, st.Down}, st.Reasons...)
 	for _, svc := range st.Services {
 		all = append(all, svc.Reason, svc.Down, svc.Canary)

@@ -15,29 +15,37 @@ import (
 
 // This file keeps a service from a new digest of its tag until the jobs that it awaits have run with it.
 
-// advanceRefreshes starts those jobs, or the services that have waited for them. It reports whether it did, which leaves
-// the services to the next plan.
-func (s *stackRun) advanceRefreshes() bool {
+// startAwaitedJobs starts those jobs. It reports whether it did, which leaves the services to the next plan.
+func (s *stackRun) startAwaitedJobs() bool {
 	if deployment.PolicyDenial(&s.next).ID != "" {
 		return false
 	}
-	item := images.Advance(s.v, &s.next, s.now.Log)
-	switch {
-	case len(item) == 0:
-		return false
-	case len(s.next.Refreshes) == len(s.entry.Value.Refreshes):
+	item := images.StartDueJobs(s.v, &s.next, s.now.Log)
+	if len(item) > 0 {
 		s.plan.Items = append(s.plan.Items, item)
-	default:
-		s.relocations = item
 	}
-	return true
+	return len(item) > 0
 }
 
-// isRepairedByRefresh reports whether a stalled service is about to get another digest. Its jobs decide the outcome.
-func (s *stackRun) isRepairedByRefresh(name string, svc *state.Service) bool {
-	isOwn := func(r state.Refresh) bool { return r.Service == name }
-	isDenied := deployment.PolicyDenial(&s.next).ID != ""
-	return svc.Step == state.StepPaused && !isDenied && slices.ContainsFunc(s.next.Refreshes, isOwn)
+// cancelOlderRefresh drops the digests that a refresh before log format 13 has left waiting for jobs or a snapshot.
+// No service has them yet, so none restarts.
+func (s *stackRun) cancelOlderRefresh() {
+	var tags []string
+	for _, r := range s.next.Refreshes {
+		tags = append(tags, r.Image)
+	}
+	s.next.Refreshes = nil
+	for name, e := range state.PendingImages.Below(s.v, s.name+"/") {
+		tags = append(tags, e.Value.Ref)
+		s.plan.Items = append(s.plan.Items, state.Item{state.PendingImages.Delete(name, e.Version)})
+	}
+	if len(tags) == 0 {
+		return
+	}
+	slices.Sort(tags)
+	why := plan.Reasonf(catalog.RefreshCanceled, "the upgrade of gitopsd canceled the waiting refresh of %s",
+		state.ListSome(slices.Compact(tags))).Advise("run `gitopsctl refresh %s` again", s.name)
+	s.addStep(plan.Step{Action: plan.ActUpdate, Cause: plan.CauseHeal, Reason: why})
 }
 
 // withRefreshes adds the services that wait for their jobs to the results of the rollouts.

@@ -164,30 +164,6 @@ func TestRetryOfAPinnedStackRepeatsItsDigest(t *testing.T) {
 	r.expectDigests("web", "v2 v2")
 }
 
-func TestRefreshFromBeforeTheUpgrade(t *testing.T) {
-	t.Run("format 12", func(t *testing.T) {
-		r := newMigratedShop(t, migratingShop)
-		r.expectText(r.refreshWith(images.Request{IsCanary: true}, "", "v2"), "once all nodes are upgraded")
-		r.refresh("", "v2")
-		r.expect("shop open")
-		r.format = state.Format
-		r.end("migrate", "complete")
-		r.expect("")
-		r.expectDigests("web", "v2 v2")
-		if r.rollBack("") {
-			t.Error("a rollback has a target although the earlier digest is unknown")
-		}
-		r.refresh("", "v3")
-		r.expect("shop open")
-		r.end("migrate", "complete")
-		r.expect("")
-		r.rollBack("")
-		r.expect("")
-		r.expectDigests("web", "v2 v2")
-		r.expectDigests("migrate", "old v2 v3")
-	})
-}
-
 func TestRefreshNeedsNoApprovalAndAWaitingCommitInheritsIt(t *testing.T) {
 	const gated = "shop approval\n  web ends:main"
 	for digest, c := range map[string]struct{ failures, want string }{"v2": {"", "v2"}, "crashes-web": {"shop RolledBack", "old"}} {
@@ -355,5 +331,53 @@ func TestRepeatedRollbackTriesAgain(t *testing.T) {
 	r.expectDigests("web", "old")
 	if image := r.image(r.tasksOf("web")[0].Spec); image != "ends:1" {
 		t.Errorf("web runs %s", image)
+	}
+}
+
+func TestUpgradeCancelsAWaitingRefresh(t *testing.T) {
+	for name, store := range map[string]func(state.Stack) state.Change{
+		"for jobs": func(s state.Stack) state.Change {
+			s.Refreshes = []state.Refresh{{Service: "web", Container: "web", Image: "ends:main", Digest: "sha256:v2"}}
+			deployment.Begin(&s, *s.Applied, deployment.NewTrigger(state.TriggerImage, []string{"ends:main"}), s.Outcome.Ended)
+			return state.Set("shop", s)
+		},
+		"for a snapshot": func(state.Stack) state.Change {
+			return state.PendingImages.Set("shop/web/web", state.Image{Ref: "ends:main", Digest: "sha256:v2"})
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newMigratedShop(t, migratingShop)
+			lastTask := r.lastGen("web")
+			r.put(store(r.view().Stacks.Ref("shop").Value))
+			r.expect("")
+			var events []string
+			for _, e := range r.view().Events.All() {
+				if e.Value.Reason.ID == catalog.RefreshCanceled {
+					events = append(events, e.Value.Reason.Message)
+				}
+			}
+			if len(events) != 1 || r.lastGen("web") != lastTask {
+				t.Fatalf("got the events %q and %d new tasks, want one event and no task", events, r.lastGen("web")-lastTask)
+			}
+			r.expectText(events[0], "gitopsctl refresh shop")
+			r.expectDigests("web", "old old")
+			r.refresh("", "v2")
+			r.expect("shop open")
+			r.end("migrate", "complete")
+			r.expect("")
+			r.expectDigests("web", "v2 v2")
+		})
+	}
+}
+
+// Before log format 13, a refresh overwrote the digests of the applied release.
+func TestOlderRefreshHasNoRollbackTarget(t *testing.T) {
+	r := newReleaseWorld(t, movingShop)
+	s := r.view().Stacks.Ref("shop").Value
+	deployment.Begin(&s, *s.Applied, deployment.NewTrigger(state.TriggerImage, []string{"ends:main"}), r.now)
+	r.put(state.Set("shop", s))
+	r.expect("")
+	if r.rollBack("") {
+		t.Error("a rollback has a target although the earlier digest is unknown")
 	}
 }

@@ -20,24 +20,9 @@ type releaseWorld struct {
 	commits int
 }
 
-// formatWithPins is the last log format in which a refresh overwrites the digests of the running specs.
-const formatWithPins = state.DigestsFormat - 1
-
-// inBothFormats runs a test of what a refresh does during an upgrade, too.
-func inBothFormats(t *testing.T, test func(t *testing.T)) {
-	t.Parallel()
-	for _, format := range []int{formatWithPins, state.Format} {
-		t.Run(fmt.Sprint("format ", format), test)
-	}
-}
-
 func newReleaseWorld(t *testing.T, stacks string) *releaseWorld {
 	t.Parallel()
-	format := state.Format
-	if strings.Contains(t.Name(), fmt.Sprint("/format_", formatWithPins)) {
-		format = formatWithPins
-	}
-	w, run := threeNodesInFormat(t, format)
+	w, run := threeNodes(t)
 	w.gates = true
 	w.defersIndexCheck = true
 	r := &releaseWorld{world: w, do: run}
@@ -121,14 +106,6 @@ func (r *releaseWorld) refreshWith(req images.Request, service, digest string) s
 	return result.Message
 }
 
-// failedRefresh returns the failures after the refresh of a service that crashes.
-func (r *releaseWorld) failedRefresh() string {
-	if r.format == formatWithPins {
-		return "shop Stalled"
-	}
-	return "shop RolledBack"
-}
-
 const migratingShop = `shop
   migrate ends:main job restart=none
   seed done:1 job
@@ -143,9 +120,8 @@ func newMigratedShop(t *testing.T, stack string) *releaseWorld {
 	return r
 }
 
-func TestRefreshRunsAwaitedJobsFirst(t *testing.T) { inBothFormats(t, testRefreshRunsAwaitedJobsFirst) }
-
-func testRefreshRunsAwaitedJobsFirst(t *testing.T) {
+func TestRefreshRunsAwaitedJobsFirst(t *testing.T) {
+	t.Parallel()
 	for name, c := range map[string]struct{ stack, service string }{
 		"the stack":   {migratingShop, ""},
 		"one service": {migratingShop, "web"},
@@ -172,10 +148,7 @@ func testRefreshRunsAwaitedJobsFirst(t *testing.T) {
 }
 
 func TestRefreshKeepsTheOldDigestAfterAFailedJob(t *testing.T) {
-	inBothFormats(t, testRefreshKeepsTheOldDigestAfterAFailedJob)
-}
-
-func testRefreshKeepsTheOldDigestAfterAFailedJob(t *testing.T) {
+	t.Parallel()
 	for name, c := range map[string]struct {
 		repair func(*releaseWorld)
 		want   string
@@ -206,10 +179,6 @@ func testRefreshKeepsTheOldDigestAfterAFailedJob(t *testing.T) {
 }
 
 func TestRefreshInterruptsNoJobAndKeepsTheirOrder(t *testing.T) {
-	inBothFormats(t, testRefreshInterruptsNoJobAndKeepsTheirOrder)
-}
-
-func testRefreshInterruptsNoJobAndKeepsTheirOrder(t *testing.T) {
 	r := newReleaseWorld(t, "")
 	r.deploy("shop\n migrate ends:main job\n fill ends:main job after=migrate:completed\n web ends:main after=fill:completed", "shop open")
 	r.end("migrate", "complete")
@@ -234,10 +203,6 @@ func testRefreshInterruptsNoJobAndKeepsTheirOrder(t *testing.T) {
 }
 
 func TestRefreshOfAJobAloneRunsNothing(t *testing.T) {
-	inBothFormats(t, testRefreshOfAJobAloneRunsNothing)
-}
-
-func testRefreshOfAJobAloneRunsNothing(t *testing.T) {
 	r := newMigratedShop(t, migratingShop)
 	r.refresh("migrate", "v2")
 	r.do("restart shop/web", "")
@@ -273,10 +238,6 @@ func TestPullPolicyRunsAwaitedJobsFirst(t *testing.T) {
 const shopWithWorker = migratingShop + "\n  worker ends:main after=migrate:completed"
 
 func TestWaitingServicesGetTheDigestThatTheirJobRan(t *testing.T) {
-	inBothFormats(t, testWaitingServicesGetTheDigestThatTheirJobRan)
-}
-
-func testWaitingServicesGetTheDigestThatTheirJobRan(t *testing.T) {
 	r := newMigratedShop(t, shopWithWorker)
 	r.refresh("", "v2")
 	r.expect("shop open")
@@ -290,15 +251,11 @@ func testWaitingServicesGetTheDigestThatTheirJobRan(t *testing.T) {
 }
 
 func TestRefreshIsNotBlamedForTheImageThatItRepairs(t *testing.T) {
-	inBothFormats(t, testRefreshIsNotBlamedForTheImageThatItRepairs)
-}
-
-func testRefreshIsNotBlamedForTheImageThatItRepairs(t *testing.T) {
 	r := newMigratedShop(t, shopWithWorker)
 	r.refresh("", "crashes-worker")
 	r.expect("shop open")
 	r.end("migrate", "complete")
-	r.expect(r.failedRefresh())
+	r.expect("shop RolledBack")
 	r.refresh("", "v3")
 	r.expect("shop open")
 	r.end("migrate", "complete")
@@ -310,14 +267,10 @@ func testRefreshIsNotBlamedForTheImageThatItRepairs(t *testing.T) {
 }
 
 func TestRemovingADigestResolvesTheTag(t *testing.T) {
-	inBothFormats(t, testRemovingADigestResolvesTheTag)
-}
-
-func testRemovingADigestResolvesTheTag(t *testing.T) {
 	const stack = "shop\n  web ends:main"
 	r := newReleaseWorld(t, stack)
 	r.refresh("", "crashes-web")
-	r.expect(r.failedRefresh())
+	r.expect("shop RolledBack")
 	r.deploy(stack+"@sha256:old", "")
 	r.do("tag ends:main fixed", "")
 	r.deploy(stack, "")
@@ -325,24 +278,13 @@ func testRemovingADigestResolvesTheTag(t *testing.T) {
 }
 
 func TestRefreshNamesATagThatWasRolledBack(t *testing.T) {
-	inBothFormats(t, testRefreshNamesATagThatWasRolledBack)
-}
-
-func testRefreshNamesATagThatWasRolledBack(t *testing.T) {
 	r := newReleaseWorld(t, "shop\n  web web:1")
 	r.deploy("shop\n  web crash:2", "shop RolledBack")
 	want := "shop/web: crash:2 is still at sha256:crash:2, which was rolled back"
-	if r.format == formatWithPins {
-		want = "shop/web was rolled back from crash:2, which is not refreshed"
-	}
 	r.expectText(r.refresh("", "v2"), want)
 }
 
 func TestRefreshSaysThatItSkipsCanarySteps(t *testing.T) {
-	inBothFormats(t, testRefreshSaysThatItSkipsCanarySteps)
-}
-
-func testRefreshSaysThatItSkipsCanarySteps(t *testing.T) {
 	r := newReleaseWorld(t, "shop\n  web ends:main replicas=3 canary=1,promote")
 	r.expectText(r.refresh("", "v2"), "WITHOUT its canary")
 }

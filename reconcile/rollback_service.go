@@ -145,7 +145,7 @@ func (s *serviceRun) rollback(svc *state.Service) {
 		s.next.Back = deployment.StackRollbackReason(s.service, why)
 	}
 	from, _ := s.spec(svc.Target)
-	deployment.RecordRollbackCause(s.v, svc)
+	svc.BadReason = svc.Reason // a failing rollback overwrites the reason
 	rollout.GoBack(svc, from, deployment.TasksOf(s.v, s.key), s.now.Log)
 	s.addStep(plan.Step{Action: plan.ActRollback, Cause: plan.CauseRevision, Service: s.service, Revision: svc.Revision, Reason: why})
 	s.plan.WakeAt(s.name, s.now.Log)

@@ -36,7 +36,7 @@ func (s *serviceDraft) rotateStableSpec() {
 	before := &s.stored.Value
 	hasMoved := svc.Target != before.Target || svc.Step != before.Step
 	isPassedOver := svc.Target != s.want && deployment.IsOpen(&s.next)
-	isDue := (hasMoved || isPassedOver) && s.v.Format >= state.DigestsFormat && s.isLeftWaiting(svc, s.target)
+	isDue := (hasMoved || isPassedOver) && s.isLeftWaiting(svc, s.target)
 	if !isDue && svc.FailedStable == "" {
 		return
 	}
@@ -141,7 +141,7 @@ func (s *serviceRun) freeSlots(svc *state.Service, isChanged map[int]bool) (move
 func (s *stackRun) awaitsValues(name string) bool {
 	run := s.newServiceRun(name)
 	stored := s.v.Services.Ref(run.key)
-	if stored == nil || stored.Value.Stable == "" || s.v.Format < state.DigestsFormat || !run.repeatsFailedUpdate(&stored.Value) {
+	if stored == nil || stored.Value.Stable == "" || !run.repeatsFailedUpdate(&stored.Value) {
 		return false
 	}
 	svc := &stored.Value
@@ -267,7 +267,7 @@ func (s *serviceRun) endRotation(svc *state.Service, out *rollout.RotationOutput
 	if out.HasValues {
 		svc.FormerStable = ""
 	}
-	if out.Failure.ID == "" || svc.FailedStable != "" || s.v.Format < state.ValuesFormat {
+	if out.Failure.ID == "" || svc.FailedStable != "" {
 		return false
 	}
 	former := svc.FormerStable

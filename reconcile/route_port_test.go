@@ -6,7 +6,6 @@ import (
 
 	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile/accept"
-	"github.com/gitopsd/gitopsd/reconcile/compat"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -31,15 +30,7 @@ func TestDeployedRoutesKeepPort80(t *testing.T) {
 	}
 	b := &manifest.Bundle{Stacks: []manifest.Stack{stackWith(
 		manifest.Route{Host: "old.test", Port: 80, ImagePort: true}, manifest.Route{Host: "new.test", Port: 80, ImagePort: true})}}
-	for _, format := range []int{state.RouteRulesFormat - 1, state.RouteRulesFormat} {
-		got := accept.CarryOver(log.View(), b, format).Stacks[0].Services[0].Routes
-		if got[0].ImagePort || got[1].ImagePort != (format == state.RouteRulesFormat) {
-			t.Errorf("format %d: %+v", format, got)
-		}
-	}
-	guarded := stackWith(manifest.Route{Host: "a.test", Access: []string{"staff"}})
-	guarded.Services[0].Containers = []manifest.Container{{Name: "web"}}
-	if _, key := compat.UnsupportedKey(&guarded, state.RouteRulesFormat-1); key == "" {
-		t.Error("a cluster with an older node accepts a route with an access rule")
+	if got := accept.CarryOver(log.View(), b).Stacks[0].Services[0].Routes; got[0].ImagePort || !got[1].ImagePort {
+		t.Errorf("got the routes %+v", got)
 	}
 }

@@ -48,7 +48,7 @@ func TestSplitChangesWithoutAGap(t *testing.T) {
 		{"a=90 b=10", "a=90 b=10 c=90", "b=10 c=90"},
 		{"z=0", "a=90 b=10"},
 	} {
-		w := vipWorld(t, state.Format)
+		w := vipWorld(t)
 		w.deployRouted("fleet", splitStacks(want[0]))
 		w.propose(accept.Revision(w.view(), w.routedIntake("fleet", splitStacks(want[len(want)-1]))))
 		got := []string{servingRoutes(w.view())}
@@ -60,7 +60,7 @@ func TestSplitChangesWithoutAGap(t *testing.T) {
 }
 
 func TestWeightChangesInPlace(t *testing.T) {
-	w := vipWorld(t, state.Format)
+	w := vipWorld(t)
 	tasks := map[string]bool{}
 	for _, text := range []string{"a=90 b=10", "a=50 b=50"} {
 		stacks := splitStacks(text)[:1]
@@ -76,7 +76,7 @@ func TestWeightChangesInPlace(t *testing.T) {
 }
 
 func TestFailedUpdateRestoresAllWeights(t *testing.T) {
-	w := vipWorld(t, state.Format)
+	w := vipWorld(t)
 	w.deployRouted("fleet", splitStacks("a=90 b=10"))
 	stacks := splitStacks("a=10 b=90")
 	failing := &stacks[0].Services[1]
@@ -94,11 +94,11 @@ func TestSplitsWaitForOlderNodes(t *testing.T) {
 		{Host: "a.test", Retry: &manifest.Retry{All5xx: true}},
 		{Internal: true, Frontend: "api", FrontendPort: 80},
 	} {
-		w := vipWorld(t, 12)
+		w := vipWorld(t)
 		stacks := routedStacks("shop")
 		stacks[0].Services[0].Routes = []manifest.Route{r}
 		intake := w.routedIntake("fleet", stacks)
-		intake.Format = w.format
+		intake.Format = 12
 		w.propose(accept.Revision(w.view(), intake))
 		if wanted := w.view().Stacks.Ref("shop").Value.Wanted; wanted.Decision != state.DecisionBlocked {
 			t.Errorf("%s: got %+v", manifest.Canonical(r), wanted)
@@ -111,7 +111,7 @@ func TestFailedUpdateRestoresAllAccessRules(t *testing.T) {
 		"allowFrom": func(r *manifest.Route) { r.AllowFrom = []string{"10.9.9.0/24"} },
 		"rateLimit": func(r *manifest.Route) { r.RateLimit.Requests = 1 },
 	} {
-		w := vipWorld(t, state.Format)
+		w := vipWorld(t)
 		w.deployRouted("fleet", splitStacks("a=90 b=10"))
 		stacks := splitStacks("a=90 b=10")
 		for i := range stacks[0].Services {

@@ -62,7 +62,7 @@ func TestRouteClaims(t *testing.T) {
 		{"old=a.test", "other", "new=443", catalog.RoutePort},
 		{"old=443", "fleet", "new=a.test old", ""},
 	} {
-		w := vipWorld(t, state.Format)
+		w := vipWorld(t)
 		w.put(state.Set("other", state.Source{Name: "other", Yes: true}))
 		w.deployRouted("fleet", routedStacks(c.deployed))
 		w.deployRouted(c.source, routedStacks(c.next))
@@ -86,7 +86,7 @@ func TestRouteToTheIngressPortIsBlocked(t *testing.T) {
 }
 
 func TestPlanShowsRoutes(t *testing.T) {
-	w := vipWorld(t, state.Format)
+	w := vipWorld(t)
 	plan, err := reconcile.Preview(w.view(), w.routedIntake("fleet", routedStacks("shop=a.test/api")), w.time())
 	if err != nil || !strings.Contains(fmt.Sprint(plan.Steps), "at https://a.test/api") {
 		t.Errorf("got %v, %v", plan.Steps, err)
@@ -96,7 +96,7 @@ func TestPlanShowsRoutes(t *testing.T) {
 func TestWeightIsIndependentOfReplicas(t *testing.T) {
 	for _, replicas := range []int{1, 2, 5} {
 		for _, weight := range []int{10, 90} {
-			w := vipWorld(t, state.Format)
+			w := vipWorld(t)
 			for _, image := range []string{"web:1", "web:2"} {
 				stacks := routedStacks("shop=a.test")
 				spec := &stacks[0].Services[0]
@@ -143,7 +143,7 @@ func TestTooLittleTrafficNeverPasses(t *testing.T) {
 // A rollback that renames a service keeps the route on the old name until the new one is ready.
 func TestRouteFollowsARollback(t *testing.T) {
 	for _, names := range [][]string{{"a", "b"}, {"b", "a"}} { // equal ranks fall back to name order
-		w := vipWorld(t, state.Format)
+		w := vipWorld(t)
 		for _, name := range names {
 			stacks := routedStacks("shop=a.test two three") // keeps the rename within the prune budget
 			spec := &stacks[0].Services[0]
@@ -179,7 +179,7 @@ func TestRouteFollowsARollback(t *testing.T) {
 
 // Origins without a stack are garbage-collected, and a large plan spans several log entries.
 func TestRouteOriginsFollowTheirStack(t *testing.T) {
-	w := vipWorld(t, state.Format)
+	w := vipWorld(t)
 	for _, item := range accept.Revision(w.view(), w.routedIntake("fleet", routedStacks("shop=a.test"))).Items {
 		w.put(item...)
 		if _, ok := routes.Origins.Get(w.view(), "shop"); ok && w.view().Stacks.Ref("shop") == nil {

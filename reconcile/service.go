@@ -165,7 +165,7 @@ func (s *serviceDraft) trackProbation() {
 	if s.isTolerating && deployment.IsRollingOut(s.svc.Step) {
 		s.svc.Watches = true
 	}
-	if s.v.Format >= state.MachinesFormat && !s.target.Job() {
+	if !s.target.Job() {
 		s.plan.WakeAt(s.name, probation.Track(s.v, s.key, s.svc, s.stored.Value.Stable, s.now))
 	}
 }

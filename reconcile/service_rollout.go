@@ -44,11 +44,9 @@ func (s *serviceDraft) prepareRollout() {
 }
 
 func (s *serviceDraft) tolerateFailures() {
-	if s.v.Format >= state.MachinesFormat {
-		wake, isTolerating := probation.Tolerate(s.v, s.key, s.svc, s.target, s.now.Log)
-		s.isTolerating = isTolerating
-		s.plan.WakeAt(s.name, wake)
-	}
+	wake, isTolerating := probation.Tolerate(s.v, s.key, s.svc, s.target, s.now.Log)
+	s.isTolerating = isTolerating
+	s.plan.WakeAt(s.name, wake)
 }
 
 // checkGate finds the dependency that would keep a task of an unfinished update from starting.
@@ -99,7 +97,7 @@ func (s *serviceDraft) updateInPlace() {
 // checkData finds out whether local data forbids a rollback, or old and new tasks side by side.
 func (s *serviceDraft) checkData() {
 	s.isMigrated = !s.target.Job() && migration.MayHaveMigrated(s.v, s.key, s.svc)
-	s.svc.Migrated = s.isMigrated && s.v.Format >= state.DataSafetyFormat
+	s.svc.Migrated = s.isMigrated
 	s.exclusion = data.ExclusionOf(s.ix.spec, s.declarations, s.target, s.slots).Scope
 }
 

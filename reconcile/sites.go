@@ -88,7 +88,7 @@ func (s *stackRun) changesOnlyUnusedSecrets() bool {
 }
 
 func (s *stackRun) hasSites() bool {
-	return s.dry == nil && s.v.Format >= state.SitesFormat && len(s.sites.SitesOf(s.name)) > 0
+	return s.dry == nil && len(s.sites.SitesOf(s.name)) > 0
 }
 
 func (s *stackRun) haveRolloutsEnded() bool {
@@ -135,9 +135,6 @@ func (s *stackRun) watchRemoval(isLast bool) bool {
 
 // updateExemptions decides which failures of checks, ports and sites do not count against the service's tasks.
 func (s *serviceRun) updateExemptions(svc *state.Service) {
-	if s.v.Format < state.ImageChecksFormat {
-		return
-	}
 	svc.WaivedCheck = answers.WaivedCheck(s.v, s.key, svc)
 	svc.AcceptedPorts = answers.StillAccepted(s.v, s.key, svc)
 	if svc.Step == state.StepUpdating && s.hasSites() {
@@ -171,7 +168,7 @@ func (s *serviceRun) admitTasks(svc *state.Service) {
 func (s *serviceRun) mayAwaitCaller(t *state.Task) bool {
 	for _, trial := range s.trialsOf(t) {
 		isWaiting := slices.Contains([]state.SiteAnswer{"502", "503", "504", state.AnswerTimeout}, trial.Answer)
-		if !isWaiting || trial.FailingSince.IsZero() || s.v.Format < state.MachinesFormat {
+		if !isWaiting || trial.FailingSince.IsZero() {
 			continue
 		}
 		due := trial.FailingSince.Add(probation.CallerDelay)

@@ -15,7 +15,7 @@ import (
 // trackCopies records which of the service's volumes have several copies, and returns the changes that pin its slots.
 // They belong in the service's item, so that no task is deleted before its node is recorded.
 func (s *serviceRun) trackCopies(svc *state.Service, spec *manifest.Service) (pins state.Item) {
-	if s.v.Format < state.RecordsFormat || spec.IsGlobal() || !s.mayNeedPins(spec) {
+	if spec.IsGlobal() || !s.mayNeedPins(spec) {
 		return nil
 	}
 	for slot := 1; slot <= max(1, svc.Replicas(spec)); slot++ {

@@ -8,6 +8,7 @@ package reconcile
 // prepareSteps run for all stacks before any service is decided. A step that ends them leaves the services to the next
 // plan, or to stackSteps if the stack has left Git.
 var prepareSteps = []decisionStep[stackRun]{
+	{do: (*stackRun).cancelOlderRefresh, dryRun: skips},
 	{endIf: (*stackRun).isRemoving},
 	{endIf: (*stackRun).cancelVolumeRemovals, dryRun: skips},
 	{endIf: (*stackRun).resumeStarted, dryRun: skips},
@@ -15,7 +16,7 @@ var prepareSteps = []decisionStep[stackRun]{
 	{endIf: (*stackRun).awaitsBaseline, dryRun: skips},
 	{endIf: (*stackRun).lacksRelease},
 	{endIf: (*stackRun).retryUndone, dryRun: skips},
-	{endIf: (*stackRun).advanceRefreshes, dryRun: skips},
+	{endIf: (*stackRun).startAwaitedJobs, dryRun: skips},
 	{do: (*stackRun).loadRelease},
 	{endIf: (*stackRun).isOnlyKept},
 	{do: (*stackRun).checkTies},

@@ -110,9 +110,6 @@ func (s *stackRun) allocateAddress(
 		return "", plan.Reasonf(catalog.NetworkFull, "network %s (%s) has no free address left on %s",
 			where.network, prefix, s.v.NodeName(where.node)).Advise("%s", fix)
 	}
-	if s.v.Format < state.BalancingFormat {
-		return addr, state.Reason{}
-	}
 	cursor := map[string]string{}
 	maps.Copy(cursor, n.Cursor)
 	maps.DeleteFunc(cursor, func(node, _ string) bool { return n.Subnets[node] == "" })

@@ -40,7 +40,7 @@ func (s *stackRun) blocksNetwork(t *state.Task) bool {
 	for _, name := range state.Keys(t.Addrs) {
 		for _, owner := range s.ix.wants().declared[name] {
 			if slices.ContainsFunc(subnets.Find(s.v, lookup.Stack(s.v, owner.Name)), isAttached) {
-				return s.v.Format >= subnets.Format
+				return true
 			}
 		}
 	}

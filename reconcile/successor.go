@@ -21,7 +21,7 @@ import (
 func (s *serviceRun) mayAuthorize(node string, spec *manifest.Service) bool {
 	isListed := s.release.Stack.Node != "" && s.release.Stack.Node == s.v.NodeName(node)
 	needsLeader := spec.Exclusive || spec.Job() || spec.Stateful || spec.Placement.Preempt
-	if !isListed || needsLeader || s.v.Format < state.LeaderlessFormat {
+	if !isListed || needsLeader {
 		return false
 	}
 	for _, e := range s.v.TasksOf(s.key) {

@@ -36,7 +36,7 @@ func (s *stackRun) requestUndos() {
 func (s *stackRun) requestUndoForSite(routes *answers.Result) bool {
 	stable := s.rollbackRelease()
 	mayGoBack := routes.MustUndo && stable != nil && s.next.Pinned == nil && deployment.IsOpen(&s.next)
-	if !mayGoBack || s.v.Format < state.MachinesFormat {
+	if !mayGoBack {
 		return false
 	}
 	for _, name := range s.names {

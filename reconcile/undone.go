@@ -43,9 +43,6 @@ func (s *stackRun) isRetrying(name string) bool {
 // trackUndone records the updates that a rolled-back deployment has ended without. It forgets those that Git has
 // changed, and those that a user retries. An automatic retry keeps them, so that its failure fails no other change.
 func (s *stackRun) trackUndone() {
-	if s.v.Format < state.MachinesFormat {
-		return
-	}
 	isRolledBack := s.next.Outcome.Kind == state.RolledBack && !deployment.IsUnfinishedRollback(s.next.Outcome)
 	if !isRolledBack && len(s.next.Undone) == 0 {
 		return
@@ -89,7 +86,7 @@ func (s *stackRun) unappliedServices() []string {
 func (s *stackRun) storeWorkingRelease(kind state.OutcomeKind) string {
 	isPartial := kind == state.Deployed && len(s.next.Undone) > 0 ||
 		kind == state.RolledBack && len(deployment.StillNew(s.v, &s.next)) > 0
-	if !isPartial || s.v.Format < state.MachinesFormat {
+	if !isPartial {
 		return ""
 	}
 	working := state.Release{Stack: s.release.Stack, Services: maps.Clone(s.release.Services)}

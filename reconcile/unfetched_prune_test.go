@@ -51,7 +51,7 @@ func TestPruningInSubmodules(t *testing.T) {
 		"collision":                 {[]string{listed, unlisted + " collision:lib/app"}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := vipWorld(t, state.Format)
+			w := vipWorld(t)
 			for _, commit := range c.commits {
 				in := w.submoduleIntake(commit)
 				w.propose(accept.Revision(w.view(), in))
@@ -69,19 +69,5 @@ func TestPruningInSubmodules(t *testing.T) {
 				t.Errorf("%d records outlive the stack", n)
 			}
 		})
-	}
-}
-
-func TestSubmodulesWriteNoRecordInOlderFormats(t *testing.T) {
-	for format, want := range map[int]bool{state.RecordsFormat - 1: false, state.RecordsFormat: true} {
-		w := vipWorld(t, format)
-		plan := accept.Revision(w.view(), w.submoduleIntake("submodule:lib shop=lib"))
-		if got := (state.Command{Items: plan.Items}).HasRecords(); got != want {
-			t.Errorf("format %d: the plan writes a record: %t, want %t", format, got, want)
-		}
-		w.propose(plan)
-		if e, _ := w.view().Stacks.Get("shop"); e.Value.Wanted.Decision != state.DecisionAccepted {
-			t.Errorf("format %d: the stack in the submodule is not accepted: %+v", format, e.Value.Wanted)
-		}
 	}
 }

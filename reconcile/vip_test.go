@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/operate"
@@ -16,9 +17,9 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// vipWorld is one node with the log at the given format.
-func vipWorld(t *testing.T, format int) *world {
-	w := &world{t: t, state: state.New(), now: time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC), format: format}
+// vipWorld is a cluster of one node.
+func vipWorld(t *testing.T) *world {
+	w := &world{t: t, state: statetest.New(), now: time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)}
 	node := state.Node{Name: "n1", Block: "10.210.0.0/19", Platform: "linux/amd64", Format: state.Format}
 	w.put(state.Set("n1", node), state.Set("fleet", state.Source{Name: "fleet", Yes: true}),
 		state.Set("cluster", state.Cluster{Pool: []string{"10.210.0.0/15"}, Overlay: "wireguard on port 7442"}))
@@ -62,7 +63,7 @@ func (w *world) shopTasks() map[string]string {
 }
 
 func TestVirtualIPsStayAndFreedAddressesComeLast(t *testing.T) {
-	w := vipWorld(t, state.Format)
+	w := vipWorld(t)
 	w.deployShop(0, "a", "b", "dnsrr")
 	a, b := w.shopVIP("a"), w.shopVIP("b")
 	if !strings.HasPrefix(a, "10.209.") || a == b || w.shopVIP("dnsrr") != "" {
@@ -84,12 +85,12 @@ func TestVirtualIPsStayAndFreedAddressesComeLast(t *testing.T) {
 }
 
 func TestDeployedServicesWaitForTheOperator(t *testing.T) {
-	w := vipWorld(t, 4)
+	w := vipWorld(t)
 	w.deployShop(1, "old")
-	if n, _ := w.view().Networks.Get("shop_default"); n.Value.Cursor != nil || w.shopVIP("old") != "" {
-		t.Fatal("a field of format 5 was written at format 4")
-	}
-	w.format = state.Format
+	old := w.view().Services.Ref("shop/old").Value // as 0.1.0 stored it
+	old.Balanced = false
+	old.VIPs = nil
+	w.put(state.Set("shop/old", old))
 	w.deployShop(2, "new", "old")
 	notices, tasks := status.NetworkNotices(w.view()), w.shopTasks()
 	if w.shopVIP("old") != "" || w.shopVIP("new") == "" {
@@ -121,7 +122,7 @@ func TestDeployedServicesWaitForTheOperator(t *testing.T) {
 }
 
 func TestOverlayFaultsNameLiveNodes(t *testing.T) {
-	w := vipWorld(t, state.Format)
+	w := vipWorld(t)
 	w.put(state.Set("n2", state.Node{Name: "n2", Unreachable: []string{"n1", "n3", "removed"}}),
 		state.Set("n3", state.Node{Name: "n3", Unreachable: []string{"n1"}, Gone: &state.Gone{}}))
 	faults := status.OverlayFaults(w.view())

@@ -108,7 +108,7 @@ func TestOnlyABackedUpWorkCopyIsAVolumeBeforeItsFirstWrite(t *testing.T) {
 
 func TestAReadOnlyMountWhoseFilesLeftGitWaits(t *testing.T) {
 	for after, waits := range map[string]bool{"data:html:/www": true, "data:html:/www data:html:/out": false} {
-		w := vipWorld(t, state.Format)
+		w := vipWorld(t)
 		for _, mounts := range []string{"content:html:/www", after} {
 			stacks := mountingStack(mounts)
 			stacks[0].Services[0].Main().Mounts[0].ReadOnly = true

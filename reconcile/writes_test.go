@@ -9,8 +9,8 @@ import (
 
 	"github.com/cockroachdb/datadriven"
 
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile/accept"
-	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -35,17 +35,13 @@ func TestDeployedMountsStayReadOnlyUntilTheirTasksAreReplaced(t *testing.T) {
 	isReleased := func(b *manifest.Bundle) bool {
 		return manifest.Hash(&b.Stacks[0]) == manifest.Hash(&released.Bundle.Stacks[0])
 	}
-	if got := accept.CarryOver(w.view(), render("web:1", false).Bundle, 0); !isReleased(got) || len(got.Problems) != 2 {
+	if got := accept.CarryOver(w.view(), render("web:1", false).Bundle); !isReleased(got) || len(got.Problems) != 2 {
 		t.Errorf("the upgrade alone changed the stack, or gave no notices: %v", got.Problems)
-	}
-	older := accept.CarryOver(w.view(), render("web:2", false).Bundle, state.CausesFormat-1)
-	if key := state.NewerField(&older.Stacks[0].Services[1], state.CausesFormat-1); key != "" {
-		t.Errorf("nodes of the previous release cannot read %s", key)
 	}
 
 	for _, image := range []string{"web:2", "web:2", "web:3"} {
 		next := render(image, false)
-		got := accept.CarryOver(w.view(), next.Bundle, 0)
+		got := accept.CarryOver(w.view(), next.Bundle)
 		db, web := got.Stacks[0].Service("db"), got.Stacks[0].Service("web")
 		if m := web.Main().Mounts[0]; m.ReadOnly || !m.Checkout || db.ContainerFiles != manifest.KeepFiles {
 			t.Errorf("%s: the commit left %+v, and the container files %q", image, m, db.ContainerFiles)
@@ -54,7 +50,7 @@ func TestDeployedMountsStayReadOnlyUntilTheirTasksAreReplaced(t *testing.T) {
 			!slices.ContainsFunc(got.Problems, func(p manifest.Problem) bool { return p.Service == "db" }) {
 			t.Errorf("%s: an unchanged service is replaced, or has no notice: %v", image, got.Problems)
 		}
-		if again := accept.CarryOver(w.view(), got, 0); manifest.Hash(again) != manifest.Hash(got) {
+		if again := accept.CarryOver(w.view(), got); manifest.Hash(again) != manifest.Hash(got) {
 			t.Errorf("%s: a second adaptation changed the bundle", image)
 		}
 		w.accept(next)
@@ -89,12 +85,7 @@ func TestWrittenFilesKeepAReplicaOnItsNode(t *testing.T) {
 
 // threeNodes returns a world, and a function that runs a command of the scenario files in it.
 func threeNodes(t *testing.T) (w *world, run func(line, input string) string) {
-	return threeNodesInFormat(t, state.Format)
-}
-
-func threeNodesInFormat(t *testing.T, format int) (w *world, run func(line, input string) string) {
-	w = &world{t: t, state: state.New(), now: time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC), last: map[string]accept.Intake{}}
-	w.format = format
+	w = &world{t: t, state: statetest.New(), now: time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC), last: map[string]accept.Intake{}}
 	run = func(line, input string) string {
 		cmd, args, _ := datadriven.ParseLine(line)
 		return w.run(t, &datadriven.TestData{Cmd: cmd, CmdArgs: args, Input: input})

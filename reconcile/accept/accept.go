@@ -88,7 +88,7 @@ func Revision(v *state.View, in Intake) plan.Plan {
 	if in.CarriedOver {
 		in.Bundle = withDigests(v, in.Bundle) // a refresh may have come in between
 	} else {
-		in.Bundle = CarryOver(v, in.Bundle, in.Format)
+		in.Bundle = CarryOver(v, in.Bundle)
 	}
 	in.Bundle = withUnreadableStacks(v, in)
 	a := newAcceptance(v, in, src.Value)
@@ -213,7 +213,7 @@ func (a *acceptance) markAccepted(src *state.Source) {
 	if src.Approved != src.Accepted.Commit { // an approval does not cover a later return to that commit
 		src.Approved = ""
 	}
-	if a.in.Compared && a.v.Format >= state.CausesFormat {
+	if a.in.Compared {
 		src.Reading = max(src.Reading, compat.Reading)
 	}
 }

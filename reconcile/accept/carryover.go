@@ -15,13 +15,12 @@ const seedChangedRule = "seed-changed"
 
 // CarryOver adapts a freshly rendered bundle to the deployed stacks, so that a newer renderer alone
 // changes none of them, and adds notices about changes that have no effect. Tags keep their refreshed
-// digests. The format is the newest log format that all nodes read; 0 means that of this build.
-// CarryOver is idempotent and does not modify b.
-func CarryOver(v *state.View, b *manifest.Bundle, format int) *manifest.Bundle {
-	b = limitNestedMounts(v, keepWorkCopies(v, withoutDigests(keepDroppedServices(v, b))), format)
-	plain, changed := compat.WithoutWrites(v, compat.WithoutRestarts(v, b), format)
-	adapted := compat.RestoreWrites(v, adaptStacks(v, compat.AdaptBundle(v, plain, format), format), b, changed, format)
-	return withDigests(v, compat.RestoreRestarts(v, adapted, b, format))
+// digests. CarryOver is idempotent and does not modify b.
+func CarryOver(v *state.View, b *manifest.Bundle) *manifest.Bundle {
+	b = limitNestedMounts(v, keepWorkCopies(v, withoutDigests(keepDroppedServices(v, b))))
+	plain, changed := compat.WithoutWrites(v, compat.WithoutRestarts(v, b))
+	adapted := compat.RestoreWrites(v, adaptStacks(v, compat.AdaptBundle(v, plain)), b, changed)
+	return withDigests(v, compat.RestoreRestarts(v, adapted, b))
 }
 
 // keepDroppedServices turns pruning off for the stacks that drop a service, if it is off for their source. The other
@@ -39,14 +38,14 @@ func keepDroppedServices(v *state.View, b *manifest.Bundle) *manifest.Bundle {
 	})
 }
 
-func adaptStacks(v *state.View, b *manifest.Bundle, format int) *manifest.Bundle {
+func adaptStacks(v *state.View, b *manifest.Bundle) *manifest.Bundle {
 	return compat.EditStacks(b, func(next *manifest.Stack) []manifest.Problem {
 		former := b.FormerMounts[next.Name]
 		if !compat.MayAdapt(next, former) && !slices.ContainsFunc(next.Services, hasSeeds) {
 			return nil
 		}
 		deployed := compat.FindDeployed(v, next.Name)
-		notices := compat.AdaptStack(next, deployed, former, format)
+		notices := compat.AdaptStack(next, deployed, former)
 		if deployed.IsKnown {
 			notices = append(notices, seedNotices(next, &deployed.Stack, deployed.Problems)...)
 		}

@@ -53,7 +53,7 @@ func SetWanted(v *state.View, s *state.Stack, variant *manifest.Stack) state.Ite
 // UpdateWanted gives a release that has waited at its gate the digests of the refreshes since.
 func UpdateWanted(v *state.View, s *state.Stack) state.Item {
 	wanted, isStored := v.Rendered(s.Wanted.Release)
-	if !isStored || v.Format < state.DigestsFormat {
+	if !isStored {
 		return nil
 	}
 	images.Remember(v, s)

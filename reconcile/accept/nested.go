@@ -15,12 +15,9 @@ import (
 
 // This file adapts the nested mounts of a service to what is deployed in this cluster.
 
-// nestedFormat is the first log format with [manifest.Container.Nested].
-const nestedFormat = 9
-
 // limitNestedMounts returns the bundle with a warning in place of each such mount, and with the deployed ones that a
 // service may have written to. It does not modify b.
-func limitNestedMounts(v *state.View, b *manifest.Bundle, format int) *manifest.Bundle {
+func limitNestedMounts(v *state.View, b *manifest.Bundle) *manifest.Bundle {
 	hasNested := func(s manifest.Service) bool {
 		return slices.ContainsFunc(s.Containers, func(c manifest.Container) bool { return len(c.Nested) > 0 })
 	}
@@ -35,8 +32,7 @@ func limitNestedMounts(v *state.View, b *manifest.Bundle, format int) *manifest.
 		next.Services = slices.Clone(next.Services)
 		deployed := compat.FindDeployed(v, next.Name).Stack
 		for k := range next.Services {
-			n := nesting{v: v, stack: next, spec: &next.Services[k], canStore: format == 0 || format >= nestedFormat}
-			n.deployed = &deployed
+			n := nesting{v: v, stack: next, spec: &next.Services[k], deployed: &deployed}
 			problems = append(problems, n.limit(deployed.Service(n.spec.Name))...)
 		}
 		dropUnusedWorkCopies(v, next)
@@ -74,7 +70,6 @@ type nesting struct {
 	stack    *manifest.Stack
 	spec     *manifest.Service
 	deployed *manifest.Stack
-	canStore bool
 	homes    []string // the nodes that have all of its data so far; empty if it has none
 }
 
@@ -140,8 +135,6 @@ func (n *nesting) obstacle(old, c *manifest.Container, m manifest.Mount) string 
 		return ""
 	case n.wasDeployedWithout(c, m): // a web server must not begin to serve a database
 		return "it was deployed without that data"
-	case !n.canStore:
-		return "some nodes run an older version of gitopsd"
 	case !fits:
 		return "the data is on a node where it cannot run"
 	}

@@ -46,9 +46,6 @@ func isEntryRemoved(v *state.View, b *manifest.Bundle, s *state.Stack, p manifes
 
 // recordSubmoduleStacks updates [submoduleStacks]. It changes nothing for a known stack that fails.
 func (a *acceptance) recordSubmoduleStacks() {
-	if a.v.Format < state.RecordsFormat {
-		return
-	}
 	submodules := slices.DeleteFunc(slices.Clone(a.in.Bundle.Problems), func(p manifest.Problem) bool {
 		return p.Rule != submoduleRule
 	})
@@ -115,9 +112,7 @@ func (a *acceptance) prune() {
 		default:
 			step = a.markRetained(&next, a.successors(e.Value))
 		}
-		if a.v.Format >= state.DataSafetyFormat {
-			next.Unlisted = true
-		}
+		next.Unlisted = true
 		if !next.Removing && isSameRemoval(e.Value.Wanted, next.Wanted) {
 			next.Wanted, step = e.Value.Wanted, plan.Step{}
 		}
@@ -140,9 +135,6 @@ func isSameRemoval(old, next state.Wanted) bool {
 func (a *acceptance) markHeld(s *state.Stack) {
 	s.Wanted = state.Wanted{Revision: a.in.Bundle.Revision, Decision: state.DecisionAccepted}
 	a.applyHolds(s.Name, &s.Wanted)
-	if a.v.Format < state.DataSafetyFormat {
-		return
-	}
 	for _, h := range a.holds[s.Name] { // the removal must also wait if one of them breaks
 		for _, name := range h.stacks {
 			if other, _ := a.v.Stacks.Get(name); other.Value.Applied == nil && !slices.Contains(s.Successors, name) {
@@ -172,9 +164,7 @@ func (a *acceptance) markRetained(s *state.Stack, successors []string) plan.Step
 		Decision: state.DecisionBlocked,
 		Reasons:  []state.Reason{why},
 	}
-	if a.v.Format >= state.DataSafetyFormat {
-		s.Successors = successors
-	}
+	s.Successors = successors
 	return plan.Step{Action: plan.ActWait, Reason: why}
 }
 

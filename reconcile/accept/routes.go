@@ -64,7 +64,7 @@ func (a *acceptance) storeRouteOrigins(spec *manifest.Stack) {
 		}
 	}
 	stored, _ := routes.Origins.Get(a.v, spec.Name)
-	if a.v.Format >= state.RecordsFormat && !maps.Equal(stored.Value, origins) {
+	if !maps.Equal(stored.Value, origins) {
 		a.origins = append(a.origins, state.Item{routes.Origins.Set(spec.Name, origins)})
 	}
 }

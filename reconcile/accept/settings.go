@@ -14,13 +14,10 @@ const SourceSettings state.Records[json.RawMessage] = "source-settings"
 
 func init() { state.Declare(SourceSettings) }
 
-// SourceSettingsFormat is the first log format with [SourceSettings].
-const SourceSettingsFormat = 14
-
 // storeSettings records the settings of an accepted revision, and drops those of removed sources.
 func (a *acceptance) storeSettings() {
 	settings := a.in.Bundle.SourceSettings
-	if settings == nil || a.v.Format < SourceSettingsFormat {
+	if settings == nil {
 		return
 	}
 	if stored, _ := SourceSettings.Get(a.v, a.in.Source); !bytes.Equal(escapeJSON(stored.Value), escapeJSON(settings)) {

@@ -51,11 +51,10 @@ func (a *acceptance) acceptStack(f manifest.FoundStack, spec *manifest.Stack, pr
 	images.Remember(a.v, &next)
 	frozen, isGated := a.findDelay(old, &next, spec, &release)
 	if frozen == nil && next.Wanted.Decision == state.DecisionAccepted {
-		next.AsRendered = compat.IsAsRendered(a.v, old, next.Wanted.Release, spec, problems)
+		next.AsRendered = compat.IsAsRendered(old, next.Wanted.Release, spec, problems)
 		isChanged := next.Wanted.Release != old.Wanted.Release || old.Wanted.Decision != state.DecisionAccepted
 		isNew := old.Applied == nil || isChanged && next.Wanted.Release != old.Applied.Release
-		canStore := a.in.Format == 0 || a.in.Format >= state.ImageChecksFormat
-		next.SparesUnhealthy = old.SparesUnhealthy || isNew && canStore
+		next.SparesUnhealthy = old.SparesUnhealthy || isNew
 	}
 
 	isUpToDate := deployment.IsUpToDate(*old, next.Wanted)
@@ -123,9 +122,7 @@ func (a *acceptance) listedStack(s state.Stack, f manifest.FoundStack) state.Sta
 	s.Name = f.Name
 	s.Source = a.in.Source
 	s.Dir = f.Dir
-	if a.in.Format == 0 || a.in.Format >= state.MachinesFormat {
-		s.Node = f.Node
-	}
+	s.Node = f.Node
 	s.Removing = false
 	s.WithVolumes = false
 	if change.IsKept(&s) {

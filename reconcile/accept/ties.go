@@ -13,7 +13,7 @@ import (
 
 // findTies computes the ties of the revision. A dry run has none, because it lists all removals at once.
 func (a *acceptance) findTies() {
-	if a.v.Format < state.TiesFormat || a.in.approved {
+	if a.in.approved {
 		return
 	}
 	in := change.TieInput{

@@ -23,8 +23,6 @@ func (a *acceptance) triggerOf(old *state.Stack, spec *manifest.Stack, release s
 	switch {
 	case release == old.Wanted.Release:
 		return old.Wanted.Trigger
-	case a.v.Format < state.TriggersFormat:
-		return state.Trigger{}
 	case release == last.Release && last.Trigger.IsValue():
 		return last.Trigger
 	}

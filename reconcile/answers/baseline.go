@@ -71,8 +71,8 @@ func (b *baseline) hasFailedByItself(site *state.Site) bool {
 	if site.Grade != state.SiteFailing || !site.IsUnrelated || site.AddedBy == b.stack.Name {
 		return false
 	}
-	isLateAnswer := !site.IsDown // a timeout arrives after the deployment has begun
-	isUnstored := b.View.Format < state.PollingFormat
+	isLateAnswer := !site.IsDown                      // a timeout arrives after the deployment has begun
+	isUnstored := b.View.Format < state.PollingFormat // status also reads the log of an older leader
 	return wasFailing(b.Groups, b.stack, site) || !b.isInherited && (!b.hasBegun || isLateAnswer || isUnstored)
 }
 

@@ -53,9 +53,6 @@ func findClosed(spec *manifest.Service, all []converge.Entrance, open map[string
 
 // AcceptClosedPorts returns the changes that end the warnings about a stack's closed ports, and those ports as sites.
 func AcceptClosedPorts(v *state.View, stack string) (item state.Item, accepted []state.Site) {
-	if v.Format < state.ImageChecksFormat {
-		return nil, nil
-	}
 	for key, entry := range v.Services.Below(stack + "/") {
 		svc := entry.Value
 		spec := v.ServiceSpec(svc.Target)

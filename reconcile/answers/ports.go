@@ -52,7 +52,7 @@ func CheckPorts(s Service) PortResult {
 	out := PortResult{Baseline: svc.Baseline}
 	c := clock{now: s.Now}
 	switch {
-	case s.View.Format < state.AnswersFormat, s.Target.Job(), svc.IsAsleep():
+	case s.Target.Job(), svc.IsAsleep():
 	case svc.Step == state.StepDone:
 		if len(s.Target.Ports)+len(s.Target.Routes) > 0 {
 			s.checkEntrances(&out, &c)
@@ -153,7 +153,7 @@ func (s *Service) checkEntrances(out *PortResult, c *clock) {
 	switch {
 	case !isOutage:
 		why.ID = catalog.PortUnused
-		if len(open) > 0 && s.View.Format >= state.ImageChecksFormat {
+		if len(open) > 0 {
 			why = why.Advise("if it is closed on purpose, run `gitopsctl check %s --accept`", lookup.StackName(s.Key))
 		}
 	case isDue:

@@ -37,6 +37,7 @@ const (
 	ProcessNoService    = "process.no-service"
 	ProcessUnlisted     = "process.unlisted"
 	ProcessUnwatched    = "process.unwatched"
+	RefreshCanceled     = "refresh.canceled"
 	SecretStoreExpired  = "secret-store.expired"
 	SecretStoreLease    = "secret-store.lease"
 	SecretStorePending  = "secret-store.pending"
@@ -118,6 +119,7 @@ var taskRows = map[string]Row{
 	ProcessUnlisted:            {Alert: Urgent},
 	ProcessUnwatched:           {Alert: Usual},
 	manifest.RuleSecretPending: {Alert: Usual},
+	RefreshCanceled:            {Alert: Usual},
 	SecretStoreExpired:         {Alert: Delayed, Fault: FaultOutside, EndedBy: ByItself, Class: ClassResumes | ClassExpiry},
 	SecretStoreLease:           {Alert: Usual},
 	SecretStorePending:         {Alert: Usual},

@@ -7,18 +7,16 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// AdaptBundle applies the shims that consider a whole bundle. [AdaptStack] must follow for each stack. The format is
-// the newest log format that all nodes read; 0 means that of this build. It does not modify b.
-func AdaptBundle(v *state.View, b *manifest.Bundle, format int) *manifest.Bundle {
+// AdaptBundle applies the shims that consider a whole bundle. [AdaptStack] must follow for each stack. It does not
+// modify b.
+func AdaptBundle(v *state.View, b *manifest.Bundle) *manifest.Bundle {
 	return EditStacks(keepUnfetchedFiles(v, b), func(next *manifest.Stack) []manifest.Problem {
-		deferOverlays(v, b, next, format)
-		deferJobRules(next, format)
-		deferLifetimes(v, b, next, format)
+		deferOverlays(v, b, next)
+		deferLifetimes(v, b, next)
 		notices := deferLateKeys(v, next, b.FormerMounts[next.Name])
-		deferAppProtocols(next, format)
 		notices = append(notices, keepOlderKeysDormant(v, next, b.FormerMounts[next.Name])...)
-		notices = append(notices, keepDefaultPorts(v, next, format)...)
-		deferNames(v, next, format)
+		notices = append(notices, keepDefaultPorts(v, next)...)
+		deferNames(v, next)
 		return notices
 	})
 }
@@ -69,25 +67,23 @@ func MayAdapt(next *manifest.Stack, former []manifest.FormerMount) bool {
 }
 
 // AdaptStack applies the shims for former mounts, log sinks and sensitive marks, and returns their notices. It replaces
-// next.Services instead of modifying its elements. The format is that of [AdaptBundle].
-func AdaptStack(next *manifest.Stack, deployed *Deployed, former []manifest.FormerMount, format int) []manifest.Problem {
-	canMark := format == 0 || format >= state.SensitiveFormat
+// next.Services instead of modifying its elements.
+func AdaptStack(next *manifest.Stack, deployed *Deployed, former []manifest.FormerMount) []manifest.Problem {
 	var notices []manifest.Problem
 	if deployed.MayBeOld && len(former) > 0 {
 		notices = keepFormerMounts(next, &deployed.Stack, former)
 	}
-	notices = append(notices, deferLogSinks(next, &deployed.Stack, deployed.Problems, canMark)...)
-	deferMarks(next, deployed, canMark)
+	notices = append(notices, deferLogSinks(next, &deployed.Stack, deployed.Problems)...)
+	deferMarks(next, deployed)
 	return notices
 }
 
 func hasMarks(s manifest.Service) bool { return len(s.Sensitive) > 0 }
 
-// deferMarks removes the sensitive marks while some node cannot read them, and from a stack that was deployed without
-// them until it changes.
-func deferMarks(next *manifest.Stack, deployed *Deployed, canMark bool) {
+// deferMarks removes the sensitive marks from a stack that was deployed without them until it changes.
+func deferMarks(next *manifest.Stack, deployed *Deployed) {
 	predatesMarks := deployed.MayBeOld && !slices.ContainsFunc(deployed.Stack.Services, hasMarks)
-	if !slices.ContainsFunc(next.Services, hasMarks) || (canMark && !predatesMarks) {
+	if !slices.ContainsFunc(next.Services, hasMarks) || !predatesMarks {
 		return
 	}
 	unmarked := *next
@@ -95,7 +91,7 @@ func deferMarks(next *manifest.Stack, deployed *Deployed, canMark bool) {
 	for i := range unmarked.Services {
 		unmarked.Services[i].Sensitive = nil
 	}
-	if !canMark || manifest.Hash(&unmarked) == manifest.Hash(&deployed.Stack) {
+	if manifest.Hash(&unmarked) == manifest.Hash(&deployed.Stack) {
 		*next = unmarked
 	}
 }

@@ -13,8 +13,8 @@ import (
 
 // IsAsRendered reports whether a stack that was accepted with the given release has left all shims behind. spec and
 // problems are results of the adaptation.
-func IsAsRendered(v *state.View, old *state.Stack, release string, spec *manifest.Stack, problems []manifest.Problem) bool {
-	if old.AsRendered || v.Format < state.CausesFormat || slices.ContainsFunc(problems, isShimNotice) {
+func IsAsRendered(old *state.Stack, release string, spec *manifest.Stack, problems []manifest.Problem) bool {
+	if old.AsRendered || slices.ContainsFunc(problems, isShimNotice) {
 		return old.AsRendered
 	}
 	// Deferred marks have no notice. They end with any change, and a stack with routes is newer than they are.

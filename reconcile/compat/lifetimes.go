@@ -1,17 +1,15 @@
 package compat
 
 import (
-	"slices"
-
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 func hasPods(s *manifest.Stack) bool { return len(s.Services) > 0 && s.Services[0].IsPod() }
 
-// deferLifetimes applies [manifest.Stack.DropLifetimes] while some node cannot read those fields, and to a stack that
-// was deployed without them until the next commit.
-func deferLifetimes(v *state.View, b *manifest.Bundle, next *manifest.Stack, format int) {
+// deferLifetimes applies [manifest.Stack.DropLifetimes] to a stack that was deployed without those fields, until the
+// next commit.
+func deferLifetimes(v *state.View, b *manifest.Bundle, next *manifest.Stack) {
 	src, _ := v.Sources.Get(b.Source)
 	awaitsCommit := func(name string) bool {
 		if src.Value.Accepted.Commit != b.Revision.Commit {
@@ -20,25 +18,8 @@ func deferLifetimes(v *state.View, b *manifest.Bundle, next *manifest.Stack, for
 		deployed := FindDeployed(v, name)
 		return deployed.IsKnown && !hasPods(&deployed.Stack)
 	}
-	isReadable := format == 0 || format >= state.LifetimesFormat
-	if hasPods(next) && (!isReadable || awaitsCommit(next.Name)) {
+	if hasPods(next) && awaitsCommit(next.Name) {
 		next.DropLifetimes()
-	}
-}
-
-// deferJobRules clears the fields of Jobs that nodes before log format 9 cannot read.
-func deferJobRules(next *manifest.Stack, format int) {
-	if format == 0 || format >= state.JobRulesFormat || !hasPods(next) {
-		return
-	}
-	next.Services = slices.Clone(next.Services)
-	for i := range next.Services {
-		s := &next.Services[i]
-		s.Definition = ""
-		s.Containers = slices.Clone(s.Containers)
-		for k := range s.Containers {
-			s.Containers[k].MustComplete = false
-		}
 	}
 }
 

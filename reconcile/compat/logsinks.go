@@ -14,9 +14,9 @@ var ignoredLogDriver = regexp.MustCompile(`^the log driver (syslog|journald|loki
 
 func shipsLogs(s manifest.Service) bool { return s.ShipsLogs() }
 
-// deferLogSinks removes the log sinks while some node cannot read them, and from a stack that was
-// deployed with its drivers ignored until one of its services changes.
-func deferLogSinks(next, previous *manifest.Stack, reported []manifest.Problem, canMark bool) []manifest.Problem {
+// deferLogSinks removes the log sinks from a stack that was deployed with its drivers ignored, until one of its services
+// changes.
+func deferLogSinks(next, previous *manifest.Stack, reported []manifest.Problem) []manifest.Problem {
 	first := slices.IndexFunc(next.Services, shipsLogs)
 	if first < 0 {
 		return nil
@@ -24,7 +24,7 @@ func deferLogSinks(next, previous *manifest.Stack, reported []manifest.Problem, 
 	wasIgnored := slices.ContainsFunc(reported, func(p manifest.Problem) bool {
 		return p.Rule == logDriverPendingRule || ignoredLogDriver.MatchString(p.Message)
 	})
-	if canMark && !wasIgnored {
+	if !wasIgnored {
 		return nil
 	}
 	defaults := manifest.Logging{MaxSize: manifest.DefaultLogMaxSize, MaxFile: manifest.DefaultLogMaxFile}
@@ -36,7 +36,7 @@ func deferLogSinks(next, previous *manifest.Stack, reported []manifest.Problem, 
 		_, changes := manifest.Compare(&was, &now)
 		return len(changes) == 0
 	})
-	if canMark && !unchanged {
+	if !unchanged {
 		return nil
 	}
 	next.Services = services

@@ -7,13 +7,13 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// deferOverlays leaves out driver: overlay, which releases up to 0.7.0 discarded, until it makes a difference: all
-// nodes read it, and some stack is listed for a node. An upgrade therefore changes no release.
-func deferOverlays(v *state.View, b *manifest.Bundle, next *manifest.Stack, format int) {
+// deferOverlays leaves out driver: overlay, which releases up to 0.7.0 discarded, until it makes a difference: some
+// stack is listed for a node. An upgrade therefore changes no release.
+func deferOverlays(v *state.View, b *manifest.Bundle, next *manifest.Stack) {
 	if !slices.ContainsFunc(next.Networks, func(n manifest.Network) bool { return n.Overlay }) {
 		return
 	}
-	if canStore := format == 0 || format >= state.MachinesFormat; canStore && hasListedStack(v, b) {
+	if hasListedStack(v, b) {
 		return
 	}
 	next.Networks = slices.Clone(next.Networks)

@@ -7,9 +7,9 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// Releases up to 0.8.0 did not store restartUnhealthy: true. It is left out until all nodes read it and the stack
-// changes, and is the default until then; see [state.Stack.SparesUnhealthy]. The other shims must compare a stack without
-// it, so [WithoutRestarts] comes before them and [RestoreRestarts] after.
+// Releases up to 0.8.0 did not store restartUnhealthy: true. It is left out until the stack changes, and is the default
+// until then; see [state.Stack.SparesUnhealthy]. The other shims must compare a stack without it, so [WithoutRestarts]
+// comes before them and [RestoreRestarts] after.
 
 func restartsUnhealthy(s manifest.Service) bool { return s.RestartUnhealthy }
 
@@ -29,10 +29,7 @@ func WithoutRestarts(v *state.View, b *manifest.Bundle) *manifest.Bundle {
 }
 
 // RestoreRestarts copies the key from rendered to the stacks of b that change anyway. It does not modify b.
-func RestoreRestarts(v *state.View, b, rendered *manifest.Bundle, format int) *manifest.Bundle {
-	if format != 0 && format < state.ImageChecksFormat {
-		return b
-	}
+func RestoreRestarts(v *state.View, b, rendered *manifest.Bundle) *manifest.Bundle {
 	out := *b
 	out.Stacks = slices.Clone(b.Stacks)
 	for i := range out.Stacks {

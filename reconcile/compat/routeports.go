@@ -10,11 +10,10 @@ import (
 const portKeptRule = "route-port-kept"
 
 // keepDefaultPorts leaves a service on port 80 if it was deployed with a route to that port before the image's port
-// became the default, or if some node does not know that default.
-func keepDefaultPorts(v *state.View, next *manifest.Stack, format int) (notices []manifest.Problem) {
+// became the default.
+func keepDefaultPorts(v *state.View, next *manifest.Stack) (notices []manifest.Problem) {
 	usesImagePort := func(r manifest.Route) bool { return r.ImagePort }
 	hasImagePort := func(s manifest.Service) bool { return slices.ContainsFunc(s.Routes, usesImagePort) }
-	hasOlderNode := format != 0 && format < state.RouteRulesFormat
 	if !slices.ContainsFunc(next.Services, hasImagePort) {
 		return nil
 	}
@@ -30,11 +29,11 @@ func keepDefaultPorts(v *state.View, next *manifest.Stack, format int) (notices 
 				return !old.ImagePort && old.Port == r.Port && old.Match("") == r.Match("")
 			}
 			isKept := r.ImagePort && deployed.MayBeOld && was != nil && slices.ContainsFunc(was.Routes, isSame)
-			if isKept && !hasOlderNode {
+			if isKept {
 				const message = "the route stays on port 80, where an earlier version of gitopsd deployed it; set its port"
 				notices = append(notices, NoticeAt(next, s.Name, manifest.RouteField("", n), portKeptRule, message))
 			}
-			r.ImagePort = r.ImagePort && !isKept && !hasOlderNode
+			r.ImagePort = r.ImagePort && !isKept
 		}
 	}
 	return notices

@@ -24,8 +24,8 @@ func showsReadOnlyMounts(p manifest.Problem) bool {
 func hasContainerFiles(s manifest.Service) bool { return s.ContainerFiles != "" }
 
 // WithoutWrites returns the bundle with the stacks that may predate writable mounts and kept files in their former
-// rendering, and the indexes of those stacks. The format is that of [AdaptBundle]. It does not modify b.
-func WithoutWrites(v *state.View, b *manifest.Bundle, format int) (out *manifest.Bundle, changed []int) {
+// rendering, and the indexes of those stacks. It does not modify b.
+func WithoutWrites(v *state.View, b *manifest.Bundle) (out *manifest.Bundle, changed []int) {
 	out = new(*b)
 	out.Stacks = slices.Clone(b.Stacks)
 	for i := range b.Stacks {
@@ -33,7 +33,7 @@ func WithoutWrites(v *state.View, b *manifest.Bundle, format int) (out *manifest
 		if !slices.ContainsFunc(next.Services, func(s manifest.Service) bool { return hasContainerFiles(s) || hasWorkCopies(&s) }) {
 			continue
 		}
-		if canStoreWrites(format) && !predatesWrites(v, next.Name) {
+		if !predatesWrites(v, next.Name) {
 			continue
 		}
 		out.Stacks[i].Services, changed = slices.Clone(next.Services), append(changed, i)
@@ -49,8 +49,6 @@ func WithoutWrites(v *state.View, b *manifest.Bundle, format int) (out *manifest
 	}
 	return out, changed
 }
-
-func canStoreWrites(format int) bool { return format == 0 || format >= state.CausesFormat }
 
 // predatesWrites reports whether a stack is deployed without the marks that every Compose service now has, or still has
 // a mount that is kept read-only.
@@ -73,7 +71,7 @@ func predatesWrites(v *state.View, stack string) bool {
 
 // RestoreWrites completes the stacks that [WithoutWrites] changed in rendered. A service gets writable mounts when it is
 // replaced anyway, and keeps its files once the stack changes. It does not modify b.
-func RestoreWrites(v *state.View, b, rendered *manifest.Bundle, changed []int, format int) *manifest.Bundle {
+func RestoreWrites(v *state.View, b, rendered *manifest.Bundle, changed []int) *manifest.Bundle {
 	if len(changed) == 0 {
 		return b
 	}
@@ -86,7 +84,7 @@ func RestoreWrites(v *state.View, b, rendered *manifest.Bundle, changed []int, f
 			manifest.Hash(next) != manifest.Hash(&deployed.Stack) ||
 			slices.ContainsFunc(full.Services, func(s manifest.Service) bool { return full.Origins[s.Name+".containerFiles"].File != "" })
 		next.Services, next.Networks = slices.Clone(next.Services), slices.Clone(next.Networks)
-		for k := 0; canStoreWrites(format) && isEdited && k < len(next.Networks); k++ {
+		for k := 0; isEdited && k < len(next.Networks); k++ {
 			next.Networks[k].Pool = full.Networks[k].Pool
 		}
 		for k := range next.Services {
@@ -96,16 +94,16 @@ func RestoreWrites(v *state.View, b, rendered *manifest.Bundle, changed []int, f
 				continue
 			}
 			isReplaced := was == nil || hasWorkCopies(was) || manifest.EffectOf(was, s) == manifest.Replace
-			if canStoreWrites(format) && isEdited {
+			if isEdited {
 				s.ContainerFiles = want.ContainerFiles
 			}
 			editMounts(s, func(container string, m *manifest.Mount) {
 				switch marked := findWorkCopy(want, container, m); {
 				case marked == nil:
-				case canStoreWrites(format) && isReplaced:
+				case isReplaced:
 					m.ReadOnly, m.Checkout = marked.ReadOnly, true
 				case !marked.ReadOnly:
-					out.Problems = append(out.Problems, readOnlyNotice(next, container, m.Target, canStoreWrites(format)))
+					out.Problems = append(out.Problems, readOnlyNotice(next, container, m.Target))
 				}
 			})
 		}
@@ -115,12 +113,8 @@ func RestoreWrites(v *state.View, b, rendered *manifest.Bundle, changed []int, f
 	return &out
 }
 
-func readOnlyNotice(stack *manifest.Stack, container, target string, canStore bool) manifest.Problem {
-	until := "a commit replaces the service's tasks"
-	if !canStore {
-		until = "all nodes are upgraded and " + until
-	}
-	message := target + " stays read-only until " + until + "; add :ro to keep it so"
+func readOnlyNotice(stack *manifest.Stack, container, target string) manifest.Problem {
+	message := target + " stays read-only until a commit replaces the service's tasks; add :ro to keep it so"
 	return NoticeAt(stack, container, ".mounts["+target+"]", readOnlyKeptRule, message)
 }
 

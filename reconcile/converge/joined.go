@@ -25,7 +25,7 @@ type JoinedRequest struct {
 	Why     string `json:"why,omitempty"` // of the stop
 }
 
-// JoinedRequests are named STACK/SERVICE. Nodes read them from log format 6.
+// JoinedRequests are named STACK/SERVICE.
 const JoinedRequests state.Records[JoinedRequest] = "joined"
 
 func init() { state.Declare(JoinedRequests) }
@@ -44,14 +44,10 @@ func FindHost(v *state.View, stack, joined string) *manifest.Service {
 }
 
 // CheckJoined returns an error unless a joined service of host can be stopped and restarted by itself.
-func CheckJoined(v *state.View, stack string, host *manifest.Service, joined string) error {
-	switch {
-	case !RestartsAlone(host, joined):
+func CheckJoined(stack string, host *manifest.Service, joined string) error {
+	if !RestartsAlone(host, joined) {
 		return fmt.Errorf("%s/%s starts and stops only with its task, because it is an init container, part of a job, "+
 			"or shares its namespaces; use %s/%s instead", stack, joined, stack, host.Name)
-	case v.Readable("") < state.JoinedFormat:
-		return fmt.Errorf("%s/%s can be controlled alone once all nodes are upgraded; use %s/%s instead",
-			stack, joined, stack, host.Name)
 	}
 	return nil
 }

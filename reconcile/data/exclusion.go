@@ -57,7 +57,7 @@ func ExclusionOf(
 			if !slices.Contains(specs, t.Spec) {
 				specs = append(specs, t.Spec)
 			}
-			if t.AwaitsData() { // the only evidence before format 5
+			if t.AwaitsData() { // the only evidence if a report lacks the volumes
 				out.Scope = rollout.ExcludeSlot
 			}
 		}

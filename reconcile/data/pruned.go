@@ -71,9 +71,6 @@ func AwaitsFinalSnapshot(v *state.View, key string) bool {
 
 // RememberPruned returns the change that records the deletion of a volume.
 func RememberPruned(v *state.View, vol state.Volume) state.Item {
-	if v.Format < state.RecordsFormat {
-		return nil
-	}
 	name := Key(vol.Kind, vol.Name) + "/" + vol.Node
 	e, _ := state.PrunedVolumes.Get(v, name)
 	return state.Item{state.PrunedVolumes.Put(name, e.Version, CopyKey(vol))}

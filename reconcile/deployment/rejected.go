@@ -25,7 +25,7 @@ const (
 
 // RejectionOf returns what the applied release of a stack means for the rejected update of a service.
 func RejectionOf(v *state.View, s *state.Stack, name string, svc *state.Service) Rejection {
-	if svc.Bad == "" || s.Pinned != nil || v.Format < state.DigestsFormat {
+	if svc.Bad == "" || s.Pinned != nil {
 		return RejectionEnds
 	}
 	release := lookup.Release(v, s.Applied)

@@ -29,13 +29,6 @@ func CanRollBack(v *state.View, svc *state.Service) bool {
 	return hasOtherSpec && v.Specs.Has(svc.Stable)
 }
 
-// RecordRollbackCause keeps the service's current reason, which a failing rollback would overwrite.
-func RecordRollbackCause(v *state.View, svc *state.Service) {
-	if v.Format >= state.DataSafetyFormat {
-		svc.BadReason = svc.Reason
-	}
-}
-
 // RestartRelocated returns the changes that restart unchanged services whose data has a new location in the
 // release. Otherwise tasks would switch locations one by one, whenever they happened to restart.
 func RestartRelocated(v *state.View, stack *state.Stack, to state.Release, now time.Time) state.Item {

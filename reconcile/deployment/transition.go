@@ -160,17 +160,6 @@ func Latest(s *state.Stack) (o state.Outcome, isFromHistory bool) {
 	return o, isFromHistory
 }
 
-// RecordMovedTags starts a deployment for tags that lead to new images, and reports whether it did. During another
-// deployment they are part of it. Only a refresh before log format 13 needs it.
-func RecordMovedTags(v *state.View, s *state.Stack, images []string, now time.Time) bool {
-	isSettled := s.Outcome.Kind == state.Deployed || s.Outcome.Trigger.Kind == state.TriggerImage
-	if len(images) == 0 || !isSettled || s.Pinned != nil || v.Format < state.TriggersFormat {
-		return false
-	}
-	Begin(s, *s.Applied, NewTrigger(state.TriggerImage, images), now)
-	return true
-}
-
 // NewTrigger returns the trigger for the changed names, which is zero if there are none.
 func NewTrigger(kind state.TriggerKind, names []string) state.Trigger {
 	if len(names) == 0 {

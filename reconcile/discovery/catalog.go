@@ -35,12 +35,10 @@ func (c *Catalog) Targets(v *state.View, files change.MountedFiles) map[string]*
 		keys, isComplete := v.Since(c.index, table)
 		return len(keys) > 0 || !isComplete || c.index == 0
 	}
-	if v.Format >= state.SitesFormat {
-		if hasChanged("services") || hasChanged("stacks") || hasChanged("tasks") {
-			c.update(v, files)
-		}
-		c.index = v.Index
+	if hasChanged("services") || hasChanged("stacks") || hasChanged("tasks") {
+		c.update(v, files)
 	}
+	c.index = v.Index
 	all := clientTargets(v)
 	maps.Copy(all, c.sites)
 	maps.Copy(all, c.trials)

@@ -57,11 +57,7 @@ func DrainImpact(v *state.View, node string, now plan.Now, simulate Simulator) [
 			add("%s will restart on its standby copy on %s and lose no writes; if that fails, it stays stopped.", t.Key(),
 				v.NodeName(volumes.SwitchTarget(v, t)))
 		case d.HomeOf(t, spec) != nil:
-			what := "has a local volume"
-			if home := d.HomeOf(t, spec); home.Kind == volumes.WrittenKind {
-				what = "has written to " + home.Name + " on this node"
-			}
-			add("%s %s and %s.", t.Key(), what, fate)
+			add("%s has a local volume and %s.", t.Key(), fate)
 			if hint := volumes.RelocationHint(v, t.Stack, spec, node, t.Slot); hint != "" {
 				add("To start %s on another node, %s.", t.Key(), hint)
 			}

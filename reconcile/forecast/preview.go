@@ -29,7 +29,7 @@ func Preview(v *state.View, in accept.Intake, now plan.Now, simulate Simulator) 
 		return plan.Plan{}, fmt.Errorf("plan: source %s not found", in.Source)
 	}
 	if !in.CarriedOver {
-		in.Bundle = accept.CarryOver(v, in.Bundle, in.Format)
+		in.Bundle = accept.CarryOver(v, in.Bundle)
 		in.CarriedOver = true
 	}
 	fork := state.Fork(v)

@@ -32,13 +32,12 @@ const deletesVolumes = "pruning deletes volumes with their data"
 func sourceSettingSteps(v *state.View, in accept.Intake) []plan.Step {
 	stored, isStored := accept.SourceSettings.Get(v, in.Source)
 	isFirst := v.Sources.Ref(in.Source).Value.Accepted.Commit == "" // a record is then that of a former source
-	isSent := in.Bundle.SourceSettings != nil                       // no client sends them to an older cluster
 	switch {
-	case isFirst, !isSent && v.Format >= accept.SourceSettingsFormat:
+	case isFirst, in.Bundle.SourceSettings == nil:
 		return nil
 	case !isStored:
 		why := plan.Reasonf(reasonUncompared, "settings in gitops.yaml, such as prune, were not compared").
-			Advise("review them yourself until all nodes are upgraded and a commit is accepted")
+			Advise("review them yourself until a commit is accepted")
 		return []plan.Step{{Action: actUnknown, Cause: plan.CauseRevision, Source: in.Source, Reason: why}}
 	}
 	step := plan.Step{

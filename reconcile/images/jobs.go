@@ -15,14 +15,10 @@ import (
 )
 
 // This file runs the jobs that a service awaits before it gets a digest that no spec has: one that pull_policy: always
-// has resolved, or that of a refresh before log format 13. The old digest stays pinned until they have completed, so
-// that a lost replica comes back as it was.
+// has resolved. The old digest stays pinned until they have completed, so that a lost replica comes back as it was.
 
 // ReasonResolving is given for a task that is prepared only to find the digest of a tag; see [Pulled].
 const ReasonResolving = "task.resolving"
-
-// refreshesFormat is the first log format with [state.Stack.Refreshes].
-const refreshesFormat = 12
 
 // AwaitedJobs returns the jobs that must complete before a service starts, directly or through its dependencies.
 func AwaitedJobs(v *state.View, stack, service string) []string {
@@ -59,8 +55,7 @@ type Wait struct {
 	// Failure is that of one of them, unless it is about to run again.
 	Failure state.Reason
 
-	outdated []string // their last run had other digests
-	due      []string // those of the outdated ones that can start now
+	due []string // their last run had other digests, and they can start now
 }
 
 // WaitOf returns what a service waits for, given the new digests in its stack.
@@ -70,14 +65,10 @@ func WaitOf(v *state.View, stack, service string, refreshes []state.Refresh) (w 
 		job := lookup.Service(v, key)
 		want := lookup.Applied(v, stack).Services[name]
 		isRunning, failure := dependency.JobProgress(v, key, job)
-		isOutdated := hasOtherDigests(v, stack, job, refreshes)
-		if isOutdated {
-			w.outdated = append(w.outdated, name)
-		}
 		isPaused := job.Step == state.StepPaused
 		switch {
 		case job.Target != want && job.Bad != want, deployment.IsRollingOut(job.Step), isRunning && !isPaused:
-		case isOutdated:
+		case hasOtherDigests(v, stack, job, refreshes):
 			w.due = append(w.due, name)
 		case isPaused:
 			w.Failure = cmp.Or(w.Failure, plan.OfService(name, job.Reason))
@@ -160,11 +151,10 @@ func Pulled(v *state.View, s *state.Stack, svc *state.Service, digestOf func(con
 	return all
 }
 
-// Incoming returns the new digests of a stack that no task has yet: those of refreshes, and those of pull policies.
-func Incoming(v *state.View, s *state.Stack) []state.Refresh {
-	all := slices.Clone(s.Refreshes)
+// Incoming returns the new digests of a stack that its pull policies have resolved, and that no task has yet.
+func Incoming(v *state.View, s *state.Stack) (all []state.Refresh) {
 	if s.Outcome.Kind != "" && s.Outcome.Kind != state.Stalled {
-		return all
+		return nil
 	}
 	applied := lookup.Release(v, s.Applied)
 	for key, e := range v.Services.Below(s.Name + "/") {
@@ -176,42 +166,20 @@ func Incoming(v *state.View, s *state.Stack) []state.Refresh {
 	return slices.DeleteFunc(all, func(r state.Refresh) bool { return r.Digest == "" })
 }
 
-// Advance returns the changes that start the due jobs of a stack, and that restart the services whose jobs have
-// completed. It removes the refreshes of those from s, and the ones that a rollback or an update has made obsolete.
-func Advance(v *state.View, s *state.Stack, now time.Time) (item state.Item) {
-	drop := func(isOver func(state.Refresh) bool) {
-		if slices.ContainsFunc(s.Refreshes, isOver) {
-			s.Refreshes = slices.DeleteFunc(slices.Clone(s.Refreshes), isOver)
-		}
-	}
-	drop(func(r state.Refresh) bool {
-		return isObsolete(v, s, Ref{Service: r.Service, Container: r.Container, Image: r.Image}, r.At)
-	})
-	s.Refreshes = slices.Clone(s.Refreshes)
-	for i, r := range s.Refreshes { // the jobs run only with the newest digest of a tag
-		s.Refreshes[i].Digest = newestFor(&manifest.Container{Image: r.Image}, s.Refreshes).Digest
-	}
+// StartDueJobs returns the changes that run the jobs of a stack again with the [Incoming] digests.
+func StartDueJobs(v *state.View, s *state.Stack, now time.Time) (item state.Item) {
 	incoming := Incoming(v, s)
-	var due, ready []string
+	var due []string
 	for _, r := range incoming {
-		w := WaitOf(v, s.Name, r.Service, incoming)
-		due = append(due, w.due...)
-		if len(w.Jobs) == 0 {
-			ready = append(ready, r.Service)
-		}
+		due = append(due, WaitOf(v, s.Name, r.Service, incoming).due...)
 	}
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(due))) {
 		item = append(item, restartWith(v, s.Name, name, incoming, now)...)
 	}
-	for _, name := range slices.Compact(slices.Sorted(slices.Values(ready))) {
-		own := slices.DeleteFunc(slices.Clone(s.Refreshes), func(r state.Refresh) bool { return r.Service != name })
-		item = append(item, restartWith(v, s.Name, name, own, now)...)
-	}
-	drop(func(r state.Refresh) bool { return slices.Contains(ready, r.Service) })
 	return item
 }
 
-// restartWith pins the new digests of a service's images and restarts it. Only a job runs again without a new pin.
+// restartWith pins the new digests of a job's images, and runs it again.
 func restartWith(v *state.View, stack, name string, refreshes []state.Refresh, now time.Time) (item state.Item) {
 	key := state.ServiceKey(stack, name)
 	e, _ := v.Services.Get(key)
@@ -221,9 +189,6 @@ func restartWith(v *state.View, stack, name string, refreshes []state.Refresh, n
 		if r := newestFor(&c, refreshes); r.Digest != "" && r.Digest != PinOf(v, stack, svc.Target, c.Name) {
 			item = append(item, state.Set(PinKey(stack, svc.Target, c.Name), state.Image{Ref: r.Image, Digest: r.Digest}))
 		}
-	}
-	if len(item) == 0 && !spec.Job() {
-		return nil
 	}
 	deployment.Restart(&svc, now)
 	if svc.Bad != "" { // it still explains the rollback

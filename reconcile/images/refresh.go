@@ -33,8 +33,8 @@ type Request struct {
 	Bases []Ref
 	// IsCanary runs the canary or blue-green steps.
 	IsCanary bool
-	// IsRestart is set if the caller also restarts the services, and IsFresh if it does so without their files.
-	IsRestart, IsFresh bool
+	// IsRestart is set if the caller also restarts the services.
+	IsRestart bool
 }
 
 // idleMessage returns the message of a result that has nothing else to report.
@@ -71,9 +71,6 @@ func Base(v *state.View, s *state.Stack) state.Applied {
 func Refs(v *state.View, stack, service string) (out []Ref) {
 	s := lookup.Stack(v, stack)
 	release := lookup.ReleaseByHash(v, Base(v, s).Release)
-	if UsesPins(v, s) {
-		release = runningRelease(v, stack)
-	}
 	for _, name := range release.Names() {
 		hash := release.Services[name]
 		for _, c := range v.ServiceSpec(hash).Containers {

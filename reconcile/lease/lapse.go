@@ -41,7 +41,7 @@ func (w *Watch) Follow(v *state.View, now time.Time) bool {
 // Lapses returns the changes that record which nodes have stopped asking for leases. asked holds the time of the
 // last request of each node.
 func (w *Watch) Lapses(v *state.View, asked map[string]time.Time, now time.Time) (item state.Item) {
-	if v.Format < state.StandbyFormat {
+	if v.Format < state.StandbyFormat { // leases are also granted while older nodes await their upgrade
 		return nil
 	}
 	isRenewing := func(node string) bool { return now.Sub(asked[node]) < lapseTime }

@@ -23,9 +23,6 @@ func (l *Looker) at(node, name string) state.Finding {
 	if nodes.IsAbsent(l.View, node) {
 		return state.NoAnswer
 	}
-	if l.View.Format < state.MachinesFormat { // an older node cannot answer
-		return state.NotAsked
-	}
 	if l.needed == nil {
 		l.needed = state.HostLook{}
 	}

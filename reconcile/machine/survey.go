@@ -22,9 +22,6 @@ type Survey struct {
 // Next returns the changes that bring [state.EmptyMounts] up to date, and forget the host paths that have moved. It asks
 // for new tasks and, with rechecks, for those that had an empty path. ask fills in the findings of a look.
 func (s *Survey) Next(v *state.View, rechecks bool, ask func(state.HostLook) state.HostLook) (items []state.Item) {
-	if v.Format < state.MachinesFormat {
-		return nil
-	}
 	cache := nodes.NewCache(v)
 	previous := *s
 	*s = Survey{filled: map[string]bool{}, empty: map[string]bool{}}

@@ -18,7 +18,7 @@ import (
 // FindMovedImageData returns a prepared task that would not find the data of its predecessor, and why.
 func FindMovedImageData(v *state.View, stack *state.Stack, key string, svc *state.Service) (rollout.Task, string) {
 	_, isPreview := state.ParentSource(stack.Source)
-	if isPreview || v.Format < state.WorkCopyVolumeFormat || svc.Step == state.StepRollback {
+	if isPreview || svc.Step == state.StepRollback {
 		return rollout.Task{}, ""
 	}
 	if v.ServiceSpec(svc.Target).Job() { // no old task keeps serving from that data

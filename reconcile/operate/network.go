@@ -1,7 +1,6 @@
 package operate
 
 import (
-	"errors"
 	"fmt"
 	"strings"
 
@@ -19,9 +18,6 @@ type Balancing struct {
 
 // SetBalancing returns the changes for a request and a summary for the operator. It restarts no task.
 func SetBalancing(v *state.View, b Balancing) (items []state.Item, summary string, err error) {
-	if v.Readable("") < state.BalancingFormat {
-		return nil, "", errors.New("virtual IPs need this version on every node; upgrade the remaining nodes first")
-	}
 	if b.VIPRange != "" {
 		if err := address.ValidateVIPRange(v, b.VIPRange); err != nil {
 			return nil, "", fmt.Errorf("--vip-range %s: %w", b.VIPRange, err)

@@ -19,16 +19,10 @@ import (
 // maxTriggerDigests limits the digests that one entry of the history names.
 const maxTriggerDigests = 20
 
-// rebuildsFormat is the first log format with [manifest.Build.Rebuild].
-const rebuildsFormat = 14
-
 // Refresh deploys the new digests of a stack's tags as a release of its own, and builds on those of base images.
 func Refresh(v *state.View, req images.Request, now time.Time) (images.Result, error) {
 	e, _ := v.Stacks.Get(req.Stack)
 	stack := e.Value
-	if images.UsesPins(v, &stack) {
-		return images.RefreshPins(v, req, now)
-	}
 	if stack.Applied == nil {
 		return images.Result{Message: req.Stack + " is not deployed"}, nil
 	}
@@ -78,8 +72,6 @@ func queueRebuild(v *state.View, s *state.Stack, rebuilt *manifest.Stack, trigge
 	release, item := accept.StoreVariant(v, rebuilt, s.Applied.Release)
 	subject := "the build of " + s.Name + " on the current " + trigger.Names
 	switch {
-	case v.Format < rebuildsFormat:
-		return nil, subject + " needs a newer gitopsd; upgrade all nodes"
 	case isFrozen || s.Wanted.Decision != state.DecisionAccepted || !images.IsRenderingOf(v, rebuilt, wanted):
 		return nil, subject + " is left out, because the stack is not in sync with Git; see `gitopsctl status " + s.Name + "`"
 	case release == s.Wanted.Release:

@@ -35,7 +35,7 @@ func Abort(v *state.View, stack, service string, why state.Reason, now time.Time
 	if e.Value.Step != state.StepPaused {
 		e.Value.Reason = why
 	}
-	deployment.RecordRollbackCause(v, &e.Value)
+	e.Value.BadReason = e.Value.Reason // a failing rollback overwrites the reason
 	e.Value.Reason = why
 	rollout.GoBack(&e.Value, &target.Value.Service, deployment.TasksOf(v, key), now)
 	item := state.Item{state.Put(key, e.Version, e.Value)}

@@ -74,7 +74,7 @@ func (g *Groups) haveTasksChanged(s *state.Site) bool {
 
 // AwaitsAnswer reports whether a site of a stack is about to show whether it has survived a change of its tasks.
 func (g *Groups) AwaitsAnswer(stack string) bool {
-	if g.View.Format < state.PollingFormat { // an older leader would never store the attempts
+	if g.View.Format < state.PollingFormat { // status also reads the log of an older leader, which stores no attempts
 		return false
 	}
 	return slices.ContainsFunc(Of(g.View, stack), func(s state.Site) bool {

@@ -28,7 +28,7 @@ func (r *round) recordCertificate(s *state.Site, w *watch) {
 
 // withDuration adds for how long a certificate has not matched.
 func (r *round) withDuration(next, before state.SiteCertificate) state.SiteCertificate {
-	if next.Status == state.CertificateMismatched && r.v.Format >= state.SiteCausesFormat {
+	if next.Status == state.CertificateMismatched {
 		next.MismatchedSince = plan.Earlier(before.MismatchedSince, r.now.Log)
 		next.IsLasting = r.now.Log.Sub(next.MismatchedSince) >= mismatchGrace
 	}

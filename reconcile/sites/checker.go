@@ -193,7 +193,7 @@ func (r *round) send(id string, t *discovery.Target, unready *state.Task) {
 	port := max(request.Port, request.TLSPort)
 	if port == 0 { // its image does not tell
 		answer = cmp.Or(answer, state.AnswerIdle)
-	} else if t.Proxy == "" && r.v.Format >= state.MachinesFormat {
+	} else if t.Proxy == "" {
 		s.Port = port
 	}
 	if answer == "" {
@@ -219,17 +219,15 @@ func (r *round) siteFor(id string, t *discovery.Target) *state.Site {
 		}
 	}
 	s.URL = t.ShownURL()
-	if r.v.Format >= state.MachinesFormat {
-		s.Link = t.ShownLink()
-		s.UpstreamOf = t.UpstreamOf
-		s.HostPort = t.Unknown.PortOnNode(r.v)
-	}
+	s.Link = t.ShownLink()
+	s.UpstreamOf = t.UpstreamOf
+	s.HostPort = t.Unknown.PortOnNode(r.v)
 	s.Stack, s.Service, _ = strings.Cut(t.Service, "/")
 	s.Proxy = t.Proxy
 	switch siteID, _, isTrial := strings.Cut(id, "@"); {
 	case isTrial:
 		return r.trialFor(t, s, r.sites[siteID])
-	case t.Kind == discovery.KindClients && !r.haveClientsErrors(t, s), r.v.Format < state.MachinesFormat && r.isOnlyForTrials(t):
+	case t.Kind == discovery.KindClients && !r.haveClientsErrors(t, s):
 		return nil
 	}
 	return s

@@ -68,7 +68,7 @@ func (r *round) recordFailure(t *discovery.Target, s *state.Site, w *watch) {
 func (r *round) recordCauses(t *discovery.Target, s *state.Site) {
 	s.Needs = ""
 	s.IsProxyHung = false
-	if r.v.Format >= state.SiteCausesFormat && s.IsDown && s.Grade == state.SiteFailing && !s.IsTrial {
+	if s.IsDown && s.Grade == state.SiteFailing && !s.IsTrial {
 		s.Needs = r.findNeeds(t, s)
 		s.Calls = r.findCalls(t, s)
 		s.IsProxyHung = r.isProxyHung(t, s)
@@ -78,7 +78,7 @@ func (r *round) recordCauses(t *discovery.Target, s *state.Site) {
 // findCalls returns [state.Site.Calls]. A host that a proxy serves itself needs none of the applications behind it.
 func (r *round) findCalls(t *discovery.Target, s *state.Site) string {
 	isBehind := func(other *state.Site) bool { return other.Proxy == t.Service && other.Service != s.Service }
-	if r.v.Format < state.SiteCallsFormat || t.IsNamedHost() && slices.ContainsFunc(r.groups.SitesOf(s.Stack), isBehind) {
+	if t.IsNamedHost() && slices.ContainsFunc(r.groups.SitesOf(s.Stack), isBehind) {
 		return ""
 	}
 	var names []string

@@ -114,11 +114,11 @@ const UpdateGates Records[UpdateGate] = "update-gate"
 type UpdateGate struct {
 	Release string    `json:"release"`
 	Started time.Time `json:"started"`           // of the stack's outcome
-	Digests []string  `json:"digests,omitempty"` // of the [PendingImages] at that time
+	Digests []string  `json:"digests,omitempty"` // written only before log format 13
 }
 
-// PendingImages are named "stack/service/container". Each is a refreshed digest that is pinned once
-// the stack's beforeUpdate snapshots have been taken.
+// PendingImages are named "stack/service/container". Each is a digest that waited for the stack's beforeUpdate snapshots
+// in a refresh before log format 13. The leader cancels them.
 const PendingImages Records[Image] = "pending-image"
 
 // FinalSnapshots are named by volume key. A node does not delete a volume that has one.

@@ -152,8 +152,7 @@ type Stack struct {
 	Sites WorkingSites `json:"sites,omitzero" since:"12"`
 	// Undone has the updates that a deployment has ended without, while Git still has them. Later ones leave them out.
 	Undone []Undone `json:"undone,omitempty" since:"11"`
-	// Refreshes has the new digests that services get once the jobs that they await have run, oldest first.
-	// Only a refresh before [DigestsFormat] adds any.
+	// Refreshes has the digests that waited for jobs in a refresh of log format 12. The leader cancels them.
 	Refreshes []Refresh `json:"refreshes,omitempty" since:"12"`
 	// RolledBackImages has the digests that earlier releases were rolled back from. A refresh leaves them out.
 	RolledBackImages []Refresh `json:"rolledBackImages,omitempty" since:"13"`

@@ -54,12 +54,8 @@ func NetworkNotices(v *state.View) []NetworkNotice {
 			unallocated = append(unallocated, key)
 		}
 	}
-	// An idle cluster raises the log format only with its next command.
-	allUpgraded := v.Nodes.Len() > 0 && v.Readable("") >= state.BalancingFormat
-	if v.Format >= state.BalancingFormat || allUpgraded {
-		notice(catalog.NetworkVIPDisabled, disabled, "virtual IPs and the routing mesh are off",
-			"Run `gitopsctl network enable`; it restarts nothing and opens published ports on every node")
-	}
+	notice(catalog.NetworkVIPDisabled, disabled, "virtual IPs and the routing mesh are off",
+		"Run `gitopsctl network enable`; it restarts nothing and opens published ports on every node")
 	notice(catalog.NetworkVIPUnavailable, unallocated, "no virtual IP is allocated, so DNS returns task addresses",
 		"If this persists, set a free range with `gitopsctl network enable --vip-range CIDR`")
 	notice(catalog.NetworkUnencrypted, findUnencrypted(v), "a network asks for encryption, but traffic between nodes is sent in "+

@@ -9,7 +9,6 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
-	"github.com/gitopsd/gitopsd/reconcile/images"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/retry"
 	"github.com/gitopsd/gitopsd/reconcile/lease"
@@ -21,13 +20,8 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// addHoldStatus shows a deliberate stop as Suspended. The start after it and a refresh that waits for
-// a snapshot are Progressing.
+// addHoldStatus shows a deliberate stop as Suspended. The start after it is Progressing.
 func addHoldStatus(v *state.View, st *ServiceStatus) {
-	if st.Step != state.StepRollback && images.HasPending(v, st.Stack, st.Name) {
-		st.worsen(Progressing)
-		st.Step = state.StepUpdating
-	}
 	if holds := deployment.HoldsOn(v, st.Stack, st.Name); len(holds) > 0 {
 		st.Health, st.Reason = Suspended, holds[0].Reason
 		return
@@ -60,14 +54,14 @@ func hasFailingTask(v *state.View, st *ServiceStatus, svc *state.Service) bool {
 	})
 }
 
-// addRepeatStatus shows a service as updating while its retry or its new digest has yet to start.
+// addRepeatStatus shows a service as updating while its retry has yet to start.
 func addRepeatStatus(v *state.View, s *state.Stack, st *ServiceStatus, wanted string) {
-	isDue := slices.ContainsFunc(s.Refreshes, func(r state.Refresh) bool { return r.Service == st.Name })
-	if st.IsUndoneEarlier {
-		svc := lookup.Service(v, state.ServiceKey(s.Name, st.Name))
-		st.IsUndoneEarlier = svc.Target != wanted && !retry.IsUnderWay(s, st.Name, wanted, svc)
-		isDue = isDue || !st.IsUndoneEarlier && svc.Target != wanted
+	if !st.IsUndoneEarlier {
+		return
 	}
+	svc := lookup.Service(v, state.ServiceKey(s.Name, st.Name))
+	st.IsUndoneEarlier = svc.Target != wanted && !retry.IsUnderWay(s, st.Name, wanted, svc)
+	isDue := !st.IsUndoneEarlier && svc.Target != wanted
 	if isDue && deployment.IsOpen(s) && st.Step == state.StepDone {
 		st.worsen(Progressing)
 		st.Step = state.StepUpdating

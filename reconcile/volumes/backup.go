@@ -20,12 +20,7 @@ func AwaitedGate(v *state.View, stack state.Stack) (state.UpdateGate, bool) {
 	if !IsSnapshotAwaited(v, &stack) {
 		return state.UpdateGate{}, false
 	}
-	gate := state.UpdateGate{Release: stack.Applied.Release, Started: stack.Outcome.Started}
-	waiting, _ := images.Pending(v, stack.Name)
-	for _, ref := range waiting {
-		gate.Digests = append(gate.Digests, ref.Digest)
-	}
-	return gate, true
+	return state.UpdateGate{Release: stack.Applied.Release, Started: stack.Outcome.Started}, true
 }
 
 // IsSnapshotAwaited reports whether new code is about to run in a stack that has beforeUpdate data.
@@ -38,7 +33,7 @@ func IsSnapshotAwaited(v *state.View, stack *state.Stack) bool {
 	rel := v.Releases.Ref(stack.Applied.Release)
 	gate, _ := state.UpdateGates.Get(v, stack.Name)
 	isTaken := gate.Value.Release == stack.Applied.Release && gate.Value.Started.Equal(stack.Outcome.Started)
-	pending, rollingBack := false, false
+	pending := false
 	for _, name := range rel.Value.Names() {
 		key, want := state.ServiceKey(stack.Name, name), rel.Value.Services[name]
 		next := v.FindSpec(want)
@@ -53,10 +48,8 @@ func IsSnapshotAwaited(v *state.View, stack *state.Stack) bool {
 			pending = pending || old == nil || runsNewCode(v, stack.Name, old, next) &&
 				(isRestarted || images.ChangesOnlyNextRun(old, next))
 		}
-		rollingBack = rollingBack || svc.Value.Step == state.StepRollback
 	}
-	refreshed, _ := images.Pending(v, stack.Name)
-	return pending || (len(refreshed) > 0 && !rollingBack)
+	return pending
 }
 
 // runsNewCode reports whether an update that replaces tasks may start another image, or runs a job again.

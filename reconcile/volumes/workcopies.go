@@ -14,7 +14,7 @@ import (
 // RecordWorkCopy returns the changes that make the volume table match what a node has found in a work copy. A work copy
 // that wasRecorded before has been moved away or forgotten, unless a task keeps running on it.
 func RecordWorkCopy(v *state.View, found state.Volume, wasRecorded bool) state.Item {
-	if v.Format < state.WorkCopyVolumeFormat {
+	if v.Format < state.WorkCopyVolumeFormat { // a worker also runs under an older leader
 		return nil
 	}
 	key := data.CopyKey(found)

@@ -62,5 +62,3 @@ func WrittenTo(v *state.View, stack string) iter.Seq2[string, WrittenFiles] {
 	}
 }
 
-// WrittenKind marks a home that stands for written files which have no volume yet.
-const WrittenKind manifest.MountKind = "written"

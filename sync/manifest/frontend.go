@@ -39,16 +39,3 @@ const (
 
 // HasFields reports whether a text refers to a fact about the task.
 func HasFields(text string) bool { return strings.Contains(text, "[[task.") }
-
-// UsesPodFeatures reports whether the service has a setting that nodes before log format 6 lack.
-func (s *Service) UsesPodFeatures() bool {
-	uses := len(s.Frontends) > 0 || s.FSGroup != nil || s.DNS.Domain != ""
-	for _, text := range s.Placement.Constraints {
-		uses = uses || !strings.Contains(text, "=")
-	}
-	for i := range s.Containers {
-		c := &s.Containers[i]
-		uses = uses || c.UsesFields || c.NonRoot || c.ScratchVolumes || c.Startup != nil
-	}
-	return uses
-}

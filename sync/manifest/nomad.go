@@ -44,17 +44,6 @@ func LabelField(name string) string { return "[[task.node-label." + name + "]]" 
 // LabelFieldPattern matches the result of [LabelField], and captures the name.
 var LabelFieldPattern = regexp.MustCompile(`\[\[task\.node-label\.([\w.-]+)\]\]`)
 
-// UsesNodeFields reports whether the container has a [FieldNodeArch] or a [LabelField].
-func UsesNodeFields(c Container) (uses bool) {
-	if c.UsesFields {
-		c.MapSealable(func(text string) string {
-			uses = uses || strings.Contains(text, FieldNodeArch) || LabelFieldPattern.MatchString(text)
-			return text
-		})
-	}
-	return uses
-}
-
 // TaggedPort is a service block of a Nomad job with tags for a proxy.
 type TaggedPort struct {
 	Service, Name string // the group's service here, and the block's name

@@ -103,13 +103,6 @@ func EnvField(name string) string { return "[[task.env." + name + "]]" }
 // EnvFieldPattern matches the result of [EnvField], and captures the name.
 var EnvFieldPattern = regexp.MustCompile(`\[\[task\.env\.(\w+)\]\]`)
 
-// UsesProgramFeatures reports whether the service has a setting of this file.
-func (s *Service) UsesProgramFeatures() bool {
-	return len(s.DynamicPorts) > 0 || s.JobLimit.Gang != "" || slices.ContainsFunc(s.Containers, func(c Container) bool {
-		return c.Image == ScratchImage || len(c.Templates) > 0
-	})
-}
-
 // MaxGangTasks limits the tasks of a gang, which one decision must place.
 const MaxGangTasks = 100
 

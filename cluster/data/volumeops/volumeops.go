@@ -137,7 +137,7 @@ func (w *watcher) observe(v *state.View) bool {
 	if nodes, _ := v.Since(w.seen, "nodes"); w.awaits && len(nodes) > 0 {
 		due = true
 	}
-	requested := state.FinalSnapshots.Changed(v, w.seen) || state.PendingImages.Changed(v, w.seen)
+	requested := state.FinalSnapshots.Changed(v, w.seen)
 	due = due || w.active || requested || workflow.HaveCopiesChanged(v, w.seen)
 	w.seen = v.Index
 	return due

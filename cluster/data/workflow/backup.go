@@ -12,7 +12,6 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/disk/hostpath"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/data"
-	"github.com/gitopsd/gitopsd/reconcile/images"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/volumes"
@@ -443,7 +442,7 @@ func (p *planner) startBeforeUpdate(name string) {
 	op := p.newBackup(name, Update, name)
 	op.Parts = slices.DeleteFunc(PartsOf(p.v, name), func(part Part) bool { return !part.Policy.BeforeUpdate })
 	if len(op.Parts) == 0 || p.isUpdatedByRestore(name) || p.v.IsEjected(name) {
-		p.items = append(p.items, images.OpenUpdateGate(p.v, name, gate, p.now.Log))
+		p.items = append(p.items, state.Item{state.UpdateGates.Set(name, gate)})
 		return
 	}
 	op.Gate, op.Images = &gate, map[string]string{}
@@ -490,7 +489,7 @@ func (p *planner) recordBackup(op *Operation) (item state.Item) {
 		}
 	}
 	if op.Gate != nil && op.Error == "" {
-		item = append(item, images.OpenUpdateGate(p.v, op.Stack, *op.Gate, p.now.Log)...)
+		item = append(item, state.UpdateGates.Set(op.Stack, *op.Gate))
 		item = append(item, points.Set(op.Stack+"/"+op.ID, *op))
 		if older := sorted(p.v, points, op.Stack+"/"); len(older) > state.KeepHistory {
 			if older[0].Value.ID == neededPoint(p.v, op.Stack).ID {

@@ -1,7 +1,6 @@
 package workflow
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -44,17 +43,10 @@ func (w *world) expectDigest(service, want string) {
 	}
 }
 
-// inBothFormats runs a test with refreshes that are releases, and with those of the last format, which change a pin.
-func inBothFormats(t *testing.T, test func(t *testing.T, format int)) {
-	for _, format := range []int{state.DigestsFormat - 1, state.Format} {
-		t.Run(fmt.Sprint("format ", format), func(t *testing.T) { test(t, format) })
-	}
-}
-
 // newBlockedRefresh returns a world in which the stopped snapshot for a refresh of db has failed.
-func newBlockedRefresh(t *testing.T, format int) *world {
+func newBlockedRefresh(t *testing.T) *world {
 	t.Helper()
-	w := newWorldInFormat(t, format, manifest.Backup{BeforeUpdate: true}, shop+" env.A=1")
+	w := newWorld(t, manifest.Backup{BeforeUpdate: true}, shop+" env.A=1")
 	w.push("b", shop)
 	w.trace, w.fails = nil, Snapshotting
 	w.refresh("db", "new")
@@ -64,11 +56,7 @@ func newBlockedRefresh(t *testing.T, format int) *world {
 }
 
 func TestRefreshKeepsTheOldDigestUntilASnapshotSucceeds(t *testing.T) {
-	inBothFormats(t, testRefreshKeepsTheOldDigestUntilASnapshotSucceeds)
-}
-
-func testRefreshKeepsTheOldDigestUntilASnapshotSucceeds(t *testing.T, format int) {
-	w := newBlockedRefresh(t, format)
+	w := newBlockedRefresh(t)
 	w.fails = ""
 	w.run(retryDelay)
 	w.expect("preparing snapshotting db:1", status.Healthy)
@@ -81,12 +69,8 @@ func testRefreshKeepsTheOldDigestUntilASnapshotSucceeds(t *testing.T, format int
 }
 
 func TestRefreshWaitsWithoutARunningTask(t *testing.T) {
-	inBothFormats(t, testRefreshWaitsWithoutARunningTask)
-}
-
-func testRefreshWaitsWithoutARunningTask(t *testing.T, format int) {
 	for _, service := range []string{"db", "seed"} {
-		w := newWorldInFormat(t, format, manifest.Backup{BeforeUpdate: true}, shop+"\n  seed seed:1 job")
+		w := newWorld(t, manifest.Backup{BeforeUpdate: true}, shop+"\n  seed seed:1 job")
 		w.apply(state.Item{state.Holds.Set("shop/user", state.Hold{})})
 		w.run(0)
 		w.fails = Snapshotting
@@ -96,9 +80,8 @@ func testRefreshWaitsWithoutARunningTask(t *testing.T, format int) {
 		if _, isAwaited := volumes.AwaitedGate(w.view(), w.view().Stacks.Ref("shop").Value); !isAwaited {
 			t.Errorf("the refresh of %s awaits no snapshot", service)
 		}
-		isRelease := format >= state.DigestsFormat // as after a commit, no update begins before the snapshot
 		for _, s := range st.Services {
-			if (s.Step == state.StepUpdating) != (s.Name == service && !isRelease) {
+			if s.Step == state.StepUpdating { // as after a commit, no update begins before the snapshot
 				t.Errorf("during a refresh of %s, %s has the step %q", service, s.Name, s.Step)
 			}
 		}
@@ -109,11 +92,7 @@ func testRefreshWaitsWithoutARunningTask(t *testing.T, format int) {
 }
 
 func TestRefreshDuringASnapshotGetsItsOwn(t *testing.T) {
-	inBothFormats(t, testRefreshDuringASnapshotGetsItsOwn)
-}
-
-func testRefreshDuringASnapshotGetsItsOwn(t *testing.T, format int) {
-	w := newWorldInFormat(t, format, manifest.Backup{BeforeUpdate: true, Consistency: manifest.ConsistencyLive}, shop)
+	w := newWorld(t, manifest.Backup{BeforeUpdate: true, Consistency: manifest.ConsistencyLive}, shop)
 	w.hangs = Snapshotting
 	w.refresh("db", "new")
 	w.refresh("db", "newer")
@@ -124,11 +103,7 @@ func testRefreshDuringASnapshotGetsItsOwn(t *testing.T, format int) {
 }
 
 func TestRestartWithANewDigestWaitsAndRestartsOnce(t *testing.T) {
-	inBothFormats(t, testRestartWithANewDigestWaitsAndRestartsOnce)
-}
-
-func testRestartWithANewDigestWaitsAndRestartsOnce(t *testing.T, format int) {
-	w := newWorldInFormat(t, format, manifest.Backup{BeforeUpdate: true, Consistency: manifest.ConsistencyLive}, shop)
+	w := newWorld(t, manifest.Backup{BeforeUpdate: true, Consistency: manifest.ConsistencyLive}, shop)
 	request := images.Request{Stack: "shop", Images: movedTag("db", "new"), IsRestart: true}
 	refresh, err := operate.Refresh(w.view(), request, w.now.Log)
 	w.must(err)
@@ -141,10 +116,6 @@ func testRestartWithANewDigestWaitsAndRestartsOnce(t *testing.T, format int) {
 }
 
 func TestBlockedRefreshEnds(t *testing.T) {
-	inBothFormats(t, testBlockedRefreshEnds)
-}
-
-func testBlockedRefreshEnds(t *testing.T, format int) {
 	for name, tt := range map[string]struct {
 		act           func(*world)
 		trace, digest string
@@ -171,14 +142,11 @@ func testBlockedRefreshEnds(t *testing.T, format int) {
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := newBlockedRefresh(t, format)
+			w := newBlockedRefresh(t)
 			tt.act(w)
 			w.run(retryDelay)
 			w.expect(tt.trace, status.Healthy)
 			w.expectDigest("db", tt.digest)
-			for key := range state.PendingImages.All(w.view()) {
-				t.Errorf("%s is left", key)
-			}
 		})
 	}
 }

@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/gitopsd/gitopsd/reconcile/images"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/volumes"
@@ -56,7 +55,6 @@ func Step(v *state.View, now plan.Now, leader string, stacks []string) (items []
 		p.startBeforeUpdate(stack)
 		p.inheritResults(stack)
 	}
-	p.items = append(p.items, images.ResolvePending(v, now.Log)...)
 	p.startFinalSnapshots()
 	p.startUndos()
 	p.followCopies()

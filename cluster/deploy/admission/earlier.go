@@ -61,7 +61,7 @@ func (rv *Reviewer) RenderEarlier(ctx context.Context, stack *state.Stack, prefi
 	if err != nil {
 		return nil, err
 	}
-	b = accept.CarryOver(v, b, v.Readable(rv.cfg.ID))
+	b = accept.CarryOver(v, b)
 	if err := rv.storeBlobs(loaded); err != nil {
 		return nil, err
 	}

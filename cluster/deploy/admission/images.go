@@ -189,7 +189,7 @@ func (rv *Reviewer) imageReaders(ctx context.Context, engine *policy.Engine, in 
 	if err != nil {
 		return nil, err
 	}
-	for _, st := range accept.CarryOver(v, sealed, v.Readable(rv.cfg.ID)).Stacks {
+	for _, st := range accept.CarryOver(v, sealed).Stacks {
 		if !engine.ReadsImages(&st) {
 			continue
 		}

@@ -93,7 +93,7 @@ func (rv *Reviewer) RenderWithService(
 	if err != nil {
 		return nil, err
 	}
-	b = accept.CarryOver(v, b, v.Readable(rv.cfg.ID))
+	b = accept.CarryOver(v, b)
 	if err := rv.storeBlobs(loaded); err != nil {
 		return nil, err
 	}

@@ -226,7 +226,7 @@ func (p *Pipeline) accept(ctx context.Context, source string, relation accept.Re
 	if err != nil {
 		return err
 	}
-	bundle = accept.CarryOver(p.View(), bundle, p.View().Readable(p.cfg.ID))
+	bundle = accept.CarryOver(p.View(), bundle)
 	bundle = compat.KeepDeployed(p.View(), bundle, !p.compared[source])
 	input := accept.Intake{
 		Source:    source,

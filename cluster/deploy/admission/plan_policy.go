@@ -148,7 +148,7 @@ func (rv *Reviewer) reviewWith(
 	}
 	format := v.Readable(rv.cfg.ID)
 	input := accept.Intake{
-		Source: b.Source, Bundle: accept.CarryOver(v, b, format), Reviews: in.reviews, Relation: accept.RelationSame,
+		Source: b.Source, Bundle: accept.CarryOver(v, b), Reviews: in.reviews, Relation: accept.RelationSame,
 		Now: rv.Now().Log, Platforms: in.platforms, Format: format,
 	}
 	if input.Reviews, err = trial.reviewPlan(ctx, v, input, in.images); err != nil {

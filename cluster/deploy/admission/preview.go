@@ -115,7 +115,7 @@ func (rv *Reviewer) preview(ctx context.Context, loaded *Loaded) (api.Preview, e
 	if err != nil {
 		return api.Preview{}, err
 	}
-	b = accept.CarryOver(v, b, v.Readable(rv.cfg.ID))
+	b = accept.CarryOver(v, b)
 	input := accept.Intake{
 		Source:    b.Source,
 		Bundle:    b,

@@ -83,9 +83,6 @@ func findReferences(v *state.View) references {
 			}
 		}
 	}
-	for _, img := range state.PendingImages.All(v) {
-		images.add(img.Value.Digest, 0)
-	}
 	for _, build := range builds.Builds.All(v) {
 		if _, isKnown := images[build.Value.Digest]; !isKnown { // as for a preview that is not applied yet
 			images.add(build.Value.Digest, 1, build.Value.Stack)

@@ -13,7 +13,7 @@ import (
 // stopJoined stops the containers of a joined service. The tasks that they run in continue.
 func stopJoined(ctx context.Context, r feature.Request, host *manifest.Service) (api.Result, error) {
 	v, key := r.Leader.View(), state.ServiceKey(r.Stack, r.Service)
-	if err := converge.CheckJoined(v, r.Stack, host, r.Service); err != nil {
+	if err := converge.CheckJoined(r.Stack, host, r.Service); err != nil {
 		return api.Result{}, api.Conflictf("%v", err)
 	}
 	why := ""

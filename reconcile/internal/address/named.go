@@ -41,7 +41,7 @@ func (n naming) isNew(name string) bool {
 // inherited returns the addresses that the clients of a name may know.
 func (n naming) inherited(name string) (addrs []string) {
 	isTaking := n.stack.Ties != nil && len(n.stack.Ties.Takes) > 0
-	if n.v.Format < state.TiesFormat || !isTaking && !n.isNew(name) {
+	if !isTaking && !n.isNew(name) {
 		return nil
 	}
 	for _, d := range change.NameDonors(n.v, n.stack, n.target, n.network, name) {
@@ -83,7 +83,7 @@ func (n naming) addNames(named []state.ClusterIP, main string, own []string) []s
 			add(alias, addr)
 		}
 		hasAddress := len(inherited)+len(namedAddresses(named, n.network, alias)) > 0
-		if !hasAddress && n.v.Format >= state.TiesFormat && n.isNew(alias) && n.isListed(alias) {
+		if !hasAddress && n.isNew(alias) && n.isListed(alias) {
 			add(alias, n.allocate(n.v, state.ServiceKey(n.stack.Name, alias)+" alias "+n.network))
 		}
 	}
@@ -117,7 +117,7 @@ func formerName(stack *state.Stack, spec *manifest.Service, network, name string
 // a later commit can bring its names back. next is nil if the service is deleted.
 func Remember(v *state.View, stack *state.Stack, old, next *state.Service) (item state.Item) {
 	isUnchanged := next != nil && maps.Equal(old.VIPs, next.VIPs) && slices.Equal(old.NamedVIPs, next.NamedVIPs)
-	if v.Format < state.TiesFormat || isUnchanged {
+	if isUnchanged {
 		return nil
 	}
 	if next == nil {

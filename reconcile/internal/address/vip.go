@@ -40,7 +40,7 @@ type VIPAllocator struct {
 // Assign sets Balanced, VIPs and NamedVIPs of the service that is being decided.
 func (a *VIPAllocator) Assign(v *state.View, stack *state.Stack, svc *state.Service, target *manifest.Service) {
 	key := state.ServiceKey(stack.Name, target.Name)
-	stored := &state.Service{Balanced: v.Format >= state.BalancingFormat}
+	stored := &state.Service{Balanced: true}
 	n := naming{VIPAllocator: a, v: v, stack: stack, target: target}
 	if e := v.Services.Ref(key); e != nil {
 		stored = &e.Value

@@ -48,7 +48,7 @@ func (r *Revision) GapBetween(removed *state.Task, next data.User) Gap {
 // outlivesRollout reports whether a removed service keeps running until the other one has rolled out.
 func (r *Revision) outlivesRollout(l link, isNew bool) bool {
 	isOtherStack := l.from.Stack != l.to.Stack
-	if isOtherStack && (r.View.Format < state.TiesFormat || r.Rendered(l.from.Stack) == nil && r.needsSubnetOf(l.from.Stack)) {
+	if isOtherStack && r.Rendered(l.from.Stack) == nil && r.needsSubnetOf(l.from.Stack) {
 		return false
 	}
 	return (!isNew || !l.isExclusive()) && (!l.passesPort() || l.canOverlap())

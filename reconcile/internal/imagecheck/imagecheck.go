@@ -69,9 +69,6 @@ func ReportOf(v *state.View, t *state.Task) *state.Report {
 
 // FindUnpassed returns the only task that a service runs if it [IsUnpassed], or nil.
 func FindUnpassed(v *state.View, key string) (found *state.Task) {
-	if v.Format < state.ImageChecksFormat {
-		return nil
-	}
 	for id, e := range v.TasksOf(key) {
 		if e.Value.Desired != state.DesiredRun {
 			continue

@@ -94,7 +94,7 @@ func HasCrashed(v *state.View, key string, svc *state.Service) bool {
 
 // ProvenAt returns when an update that has crashed counts as working if it keeps running, or zero if it need not wait.
 func ProvenAt(v *state.View, key string, svc *state.Service) time.Time {
-	if v.Format < state.MachinesFormat || v.ServiceSpec(svc.Target).Job() || !HasCrashed(v, key, svc) {
+	if v.ServiceSpec(svc.Target).Job() || !HasCrashed(v, key, svc) {
 		return time.Time{}
 	}
 	var last time.Time

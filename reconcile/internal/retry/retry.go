@@ -15,12 +15,9 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// format is the first log format that remembers a retry.
-const format = 12
-
 // Due returns the services whose rolled-back change the open deployment of a stack has yet to try again.
 func Due(v *state.View, s *state.Stack) (names []string) {
-	if !deployment.IsOpen(s) || s.Pinned != nil || len(s.History) == 0 || v.Format < format {
+	if !deployment.IsOpen(s) || s.Pinned != nil || len(s.History) == 0 {
 		return nil
 	}
 	applied := lookup.Release(v, s.Applied)

@@ -19,9 +19,6 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// Format is the first log format whose nodes detach a finished task that has lost its addresses.
-const Format = 12
-
 // Change is a network that has tasks, and other settings than the applied release of a stack declares.
 type Change struct {
 	Name string
@@ -103,7 +100,7 @@ func inspect(v *state.View, s *state.Stack, want manifest.Network, have state.Ne
 		c.Fields[i].Path = "networks[" + want.Name + "]." + c.Fields[i].Path
 	}
 	c.others = slices.Compact(c.others)
-	isPossible := canStop && len(c.others) == 0 && c.overlaps == "" && v.Format >= Format
+	isPossible := canStop && len(c.others) == 0 && c.overlaps == ""
 	c.IsDue = isPossible && deployment.IsOpen(s) && deployment.PolicyDenial(s).ID == "" && isRedeclared(v, s, want)
 	return c
 }
