@@ -350,13 +350,6 @@ func (e *Engine) Hash() string { return e.hash }
 // Rules describes all rules, built-in and the users' own, by set and id.
 func (e *Engine) Rules() []Rule { return slices.Clone(e.rules) }
 
-// Expired are the exemptions of the policy source that no longer count: somebody should remove them, or renew them.
-//
-// Deprecated: A finding reports its own expired exemption; see Finding.Until.
-func (e *Engine) Expired(now time.Time) []Exemption {
-	return slices.DeleteFunc(slices.Clone(e.opts.Source.Exemptions), func(x Exemption) bool { return now.Before(x.Until) })
-}
-
 // With is the engine of the same node under another policy source. Its error is that of [New].
 func (e *Engine) With(ctx context.Context, src Source) (*Engine, error) {
 	o := e.opts

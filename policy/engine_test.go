@@ -199,9 +199,6 @@ func TestExemptions(t *testing.T) {
 		})
 	}
 	o := exempt(Exemption{Rule: rule, Stack: "shop", Until: day(25)}, Exemption{Rule: rule, Stack: "blog", Until: day(19)})
-	if x := newEngine(t, o).Expired(now); len(x) != 1 || x[0].Stack != "blog" {
-		t.Errorf("expired: %v", x)
-	}
 	if at := newEngine(t, o).Renew(now); !at.Equal(day(25)) {
 		t.Errorf("verdicts are made again at %s, not when the first exemption ends", at)
 	}

@@ -49,12 +49,10 @@ func _(e *policy.Engine, text string, texts []string, now time.Time, levels map[
 	is[policy.Source](policy.Proposal{}.Source)
 	_ = policy.Source{Scope: policy.Scope{Level: policy.Off, Sets: levels}, Exemptions: exemptions, Node: rules}
 	is[func(context.Context, policy.NodeMount, policy.Grant) error](e.CheckMount)
-	is[func(time.Time) []policy.Exemption](e.Expired)
 	is[func(*manifest.Stack) policy.Level](e.Level)
 	is[func() policy.NodeRules](e.NodeRules)
 	is[func() policy.Overview](e.Overview)
 	is[func() []policy.Rule](e.Rules)
 	is[func(manifest.Stack, policy.Defaults) (manifest.Stack, []policy.Applied)](policy.Harden)
-	is[func(string, []byte) ([]policy.Exemption, error)](policy.ParseExemptions)
 	is[func(string) (policy.Level, error)](policy.ParseLevel)
 }

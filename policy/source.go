@@ -193,15 +193,6 @@ func readLimited(fsys fs.FS, name string, limit int64) ([]byte, error) {
 	return data, nil
 }
 
-// ParseExemptions reads a file of exemptions. Rule names are checked by [New], which knows the rules.
-//
-// Deprecated: Use [LoadSource].
-func ParseExemptions(file string, data []byte) ([]Exemption, error) {
-	var src Source
-	err := src.readExemptions(file, data)
-	return src.Exemptions, err
-}
-
 func (s *Source) readExemptions(file string, data []byte) error {
 	d, root := parseYAML(file, data)
 	d.fields(root, map[string]func(*yaml.Node){"exemptions": func(n *yaml.Node) {

@@ -159,7 +159,9 @@ func FuzzParseExemptions(f *testing.F) {
 	f.Add([]byte("a: &a [x,x]\nb: &b [*a,*a]\nexemptions: [*b,*b]"))
 	f.Add([]byte("<<: {exemptions: []}"))
 	f.Fuzz(func(t *testing.T, data []byte) {
-		list, err := ParseExemptions("exemptions.yaml", data)
+		var src Source
+		err := src.readExemptions("exemptions.yaml", data)
+		list := src.Exemptions
 		if err != nil {
 			if len(list) > 0 || !strings.Contains(err.Error(), "exemptions.yaml") {
 				t.Errorf("%d exemptions with the error %v", len(list), err)

@@ -70,7 +70,7 @@ func TestBuildGate(t *testing.T) {
 		t.Helper()
 		for range 3 {
 			v := w.view()
-			w.propose(reconcile.DecideStacks(v, reconcile.Due(v, planned, nil, w.now), w.time()))
+			w.propose(reconcile.NewIndex(v).DecideStacks(reconcile.NewIndex(v).Due(planned, nil, w.now), w.time()))
 			w.propose(plan.Plan{Items: builds.Plan(v, planned)})
 			planned = v.Index
 		}

@@ -19,13 +19,8 @@ func Decide(v *state.View, now plan.Now) plan.Plan { return NewIndex(v).Decide(n
 // Decide is [Decide] for the index's view.
 func (ix *Index) Decide(now plan.Now) plan.Plan { return ix.decide(ix.v.Stacks.All(), now) }
 
-// DecideStacks is [Decide] for the named stacks. If they include all stacks that are [Due], the
-// plan is the same.
-func DecideStacks(v *state.View, names []string, now plan.Now) plan.Plan {
-	return NewIndex(v).DecideStacks(names, now)
-}
-
-// DecideStacks is [DecideStacks] for the index's view.
+// DecideStacks is [Index.Decide] for the named stacks. If they include all that [Index.Due] returns, the plan is the
+// same.
 func (ix *Index) DecideStacks(names []string, now plan.Now) plan.Plan {
 	return ix.decide(func(yield func(string, state.Entry[state.Stack]) bool) {
 		for _, name := range names {

@@ -6,31 +6,44 @@
 //
 // # Jobs
 //
-// This package has the code of [Decide], which compares the applied releases with the existing tasks. The other jobs are
-// packages in internal, and the files released_*.go export them:
+// This package has the code of [Decide], which compares the applied releases with the existing tasks. It reads the
+// [state.View] of package state. The other jobs of the leader are packages below it:
 //
-//	accept     Accept: which stacks follow a revision, and the guards that hold it
-//	forecast   Forecast, Preview, DrainImpact: dry runs for users
-//	status     StatusOf: sync status, health and reasons
-//	operate    Abort, RunJob, RemoveNode and the other commands of operators
-//	nodes      Observe: node records from gossip, and the condition of a node
-//	scaling, builds, images, lease, gc   what the controllers of these features decide
+//	accept     which stacks follow a revision, and the guards that hold it
+//	forecast   dry runs for users; whatif.go connects them to Decide
+//	status     sync status, health and reasons
+//	operate    abort, retry, refresh, the removal of a node and the other commands of operators
+//	nodes      node records from gossip, and the condition of a node
+//	sites      when sites are requested, and what they answer; package discovery finds them
+//	scaling, autoscale, builds, images, lease, gc   what the controllers of these features decide
 //
-// They share rules with Decide through the other packages there:
+// Each node decides with these:
+//
+//	converge            the next action for each of its tasks
+//	endpoints, routes   which tasks get the traffic of a name, an address or a route
+//
+// All of them share rules with Decide through these packages:
+//
+//	plan         Plan, Step and the shared reasons
+//	catalog      the reason IDs and their properties
+//	deployment   outcomes, pins and holds
+//	answers      what follows from the answers of ports and sites
+//	jobs, migration   schedules, and data that a new image may have changed
+//	machine      what a service uses of its host, and which nodes have that
+//	data, volumes   where local data is, and who may use or delete it
+//	team         what the stacks of a team may use
+//	compat       what earlier releases have stored
+//
+// The packages in internal serve only reconcile:
 //
 //	change       what a revision changes: who leaves, and who takes over a name, port, route or data
-//	answers      what follows from the answers of ports and sites
-//	sites        which sites there are, when they are requested, and what they answer
 //	ties         what a deployment waits for in other stacks, and which of their failures it shares
-//	deployment   outcomes, pins and holds
 //	transition   the state machine of a service's rollout: the only writer of its step
-//	dependency, jobs, migration   waits for other services, schedules, and data that a new image may have changed
+//	dependency   waits for other services
+//	probation, imagecheck   when a task counts as working despite a crash, or despite the health check of its image
 //	retry, subnets   which rolled-back changes a commit tries again, and which networks it recreates
-//	machine      what a service uses of its host, and which nodes have that
-//	data, volumes                 where local data is, and who may use or delete it
-//	plan         Plan, Step and the shared reasons
+//	address, allowlist   virtual IPs, and the rules of network policies
 //	lookup, graph, tally   stacks and releases that may be missing, chains of references, and counters
-//	compat       what earlier releases have stored
 //
 // # The files of Decide
 //
@@ -39,7 +52,7 @@
 //
 //	decide.go                    the order of stacks and services, and the steps for a stack
 //	service.go, service_rollout.go   the steps that select the target of a service, and those that roll it out
-//	dryrun.go                    what a dry run assumes and records
+//	dryrun.go, whatif.go         what a dry run assumes and records, and the questions that it answers
 //	run.go, index.go, due.go     the state of one decision, what is kept between them, and which stacks need one
 //	gate.go, hook.go, dependency.go, order.go, hold.go, refresh.go   what an update waits for
 //	slots.go, tasks.go, job.go   from tasks to a rollout, and from its moves back to tasks

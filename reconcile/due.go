@@ -17,11 +17,6 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// Due is [Index.Due] for a view without an index.
-func Due(v *state.View, decided uint64, wakes map[string]time.Time, now time.Time) []string {
-	return NewIndex(v).Due(decided, wakes, now)
-}
-
 // Due returns the sorted stacks that need a new decision: those changed since the log index
 // decided, those whose wake time has come, and those waiting for resources that may now be free.
 // Deciding only these gives the same plan as deciding all.

@@ -124,10 +124,10 @@ func TestIndexFollowsTheView(t *testing.T) {
 			}
 			decided := v.Index - uint64(rapid.IntRange(0, 2).Draw(rt, "decided"))
 			names := carried.Due(decided, nil, now)
-			if fresh := reconcile.Due(v, decided, nil, now); !slices.Equal(names, fresh) {
+			if fresh := reconcile.NewIndex(v).Due(decided, nil, now); !slices.Equal(names, fresh) {
 				rt.Fatalf("due are %v, by a new index %v", names, fresh)
 			}
-			have, want := carried.DecideStacks(names, at), reconcile.DecideStacks(v, names, at)
+			have, want := carried.DecideStacks(names, at), reconcile.NewIndex(v).DecideStacks(names, at)
 			if !samePlan(have, want) {
 				rt.Fatalf("the plans differ:\n%+v\n%+v", have, want)
 			}

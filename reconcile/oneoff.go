@@ -28,16 +28,6 @@ func OneOffID(stack, request string) string {
 	return state.TaskID(stack, "run-"+manifest.Hash(request)[:8], 1, 1)
 }
 
-// CheckOneOffCommand is [CheckOneOffProcess] for an entrypoint that runs its arguments. own is the service's command.
-func CheckOneOffCommand(v *state.View, t *state.Task, own, command []string) error {
-	report, _ := v.Reports.Get(t.ID)
-	entrypoint := []string{"entrypoint"}
-	return operate.CheckOneOffProcess(v, t, operate.OneOffImage{
-		ProcessOf: func(*manifest.Container) (_, _ []string) { return entrypoint, own },
-		Volumes:   report.Value.Volumes[t.Service],
-	}, slices.Concat(entrypoint, command))
-}
-
 // OneOffVersion is the version of a service that a one-off task runs.
 type OneOffVersion struct {
 	state.Applied
@@ -58,17 +48,6 @@ func (o OneOffVersion) DigestIn(v *state.View, stack string) string {
 		return ""
 	}
 	return images.PinOf(v, stack, o.Spec, spec.Name)
-}
-
-// BeginOneOff is [BeginOneOffAt] for the current target of a service.
-func BeginOneOff(v *state.View, stack, service, request string, now plan.Now) (state.Item, error) {
-	var version OneOffVersion
-	e, _ := v.Stacks.Get(stack)
-	if release := v.AppliedRelease(&e.Value); release != nil {
-		svc, _ := v.Services.Get(state.ServiceKey(stack, service))
-		version = OneOffVersion{Applied: *e.Value.Applied, Spec: cmp.Or(svc.Value.Target, release.Services[service])}
-	}
-	return BeginOneOffAt(v, stack, service, request, version, now)
 }
 
 // BeginOneOffAt returns the change that creates a one-off task beside the first slot of a service. It allocates

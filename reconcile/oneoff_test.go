@@ -1,13 +1,16 @@
 package reconcile_test
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/cockroachdb/datadriven"
 
+	"github.com/gitopsd/gitopsd/fixtures/kit/scenario"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/operate"
 	"github.com/gitopsd/gitopsd/reconcile/volumes"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 func (w *world) oneOff(d *datadriven.TestData) {
@@ -17,7 +20,13 @@ func (w *world) oneOff(d *datadriven.TestData) {
 	switch command, hasCommand := d.Arg("command"); {
 	case hasCommand:
 		task, _ := w.view().Tasks.Get(id)
-		w.word(nil, "allowed", reconcile.CheckOneOffCommand(w.view(), &task.Value, []string{"server", "--port"}, command.Vals))
+		report, _ := w.view().Reports.Get(id)
+		entrypoint := []string{"entrypoint"}
+		image := operate.OneOffImage{
+			ProcessOf: func(*manifest.Container) (_, _ []string) { return entrypoint, []string{"server", "--port"} },
+			Volumes:   report.Value.Volumes[service],
+		}
+		w.word(nil, "allowed", operate.CheckOneOffProcess(w.view(), &task.Value, image, slices.Concat(entrypoint, command.Vals)))
 	case d.HasArg("end"):
 		for range 3 { // stop it, delete it, and release its hold
 			items, _ := operate.EndOneOffs(w.view(), id, w.now)
@@ -27,7 +36,7 @@ func (w *world) oneOff(d *datadriven.TestData) {
 			w.settleFor(0, false)
 		}
 	default:
-		item, err := reconcile.BeginOneOff(w.view(), stack, service, request, w.time())
+		item, err := reconcile.BeginOneOffAt(w.view(), stack, service, request, scenario.CurrentVersion(w.view(), stack, service), w.time())
 		w.word(item, "created "+id, err)
 	}
 	for key, e := range w.view().Volumes.All() {

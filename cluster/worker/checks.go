@@ -13,6 +13,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
+	"github.com/gitopsd/gitopsd/reconcile/compat/sentence"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -66,7 +67,7 @@ func (m *taskMemory) recordHealth(k checkKind, h state.Health, why string, never
 	case k == readinessCheck:
 		m.Takes, m.TakeWhy = h, why
 		if neverPassed {
-			m.TakeWhy = converge.NeverPassed + why
+			m.TakeWhy = sentence.NeverPassed + why
 		}
 	case k == healthCheck:
 		m.Health, m.Why = h, why

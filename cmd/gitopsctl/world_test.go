@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/fixtures/kit/scenario"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/operate"
@@ -307,7 +308,8 @@ func (w *world) Operate(ctx context.Context, op api.Operation) (api.Result, erro
 		w.mu.Unlock()
 	case api.OpRun:
 		var err error
-		if item, err = reconcile.BeginOneOff(v, op.Stack, op.Service, op.ID, plan.Now{Log: scriptNow}); err != nil {
+		version := scenario.CurrentVersion(v, op.Stack, op.Service)
+		if item, err = reconcile.BeginOneOffAt(v, op.Stack, op.Service, op.ID, version, plan.Now{Log: scriptNow}); err != nil {
 			return res, api.Conflictf("%v", err)
 		}
 	case api.OpSuspend:

@@ -1,12 +1,9 @@
 package accept
 
 import (
-	"cmp"
-
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/compat"
 	"github.com/gitopsd/gitopsd/reconcile/data"
-	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -22,37 +19,6 @@ func ReleaseOf(spec *manifest.Stack) state.Release {
 		r.Services[spec.Services[i].Name] = manifest.Hash(&spec.Services[i])
 	}
 	return r
-}
-
-// Earlier gathers every spec that the stack could roll back to into one stack, for policy to
-// evaluate. It returns false if there are none.
-func Earlier(v *state.View, stack string) (manifest.Stack, bool) {
-	e, ok := v.Stacks.Get(stack)
-	if !ok || e.Value.Applied == nil {
-		return manifest.Stack{}, false
-	}
-	stable := lookup.Release(v, cmp.Or(e.Value.Stable, e.Value.Applied))
-	out := stable.Stack
-	seen := map[string]bool{}
-	for _, hash := range lookup.Hashes(lookup.Applied(v, stack)) { // already evaluated with the revision
-		seen[hash] = true
-	}
-	add := func(hash string) {
-		if s, ok := v.Specs.Get(hash); ok && !seen[hash] {
-			seen[hash] = true
-			out.Services = append(out.Services, s.Value.Service)
-		}
-	}
-	for _, hash := range lookup.Hashes(stable) {
-		add(hash)
-	}
-	for _, svc := range v.Services.Below(stack + "/") {
-		add(svc.Value.Stable)
-		if k := svc.Value.Kept; k != nil {
-			add(k.Spec)
-		}
-	}
-	return out, len(out.Services) > 0
 }
 
 // storeRelease returns the change that stores a release. New specs are added to the plan as

@@ -2,9 +2,9 @@
 // packages. Each entry stands under the newest release whose data or behavior it serves: 0.1.0 (commit c55b021, log
 // format 4), 0.2.0 (commit 240162b6, log format 5), 0.3.0 (commit da8b22c9, log format 6), 0.4.0 (commit 8b5a1ea4, log
 // format 7), 0.5.0 (commit 99d183ac, log format 8), 0.6.0 (commit f90c4348, log format 9), 0.7.0 (commit 138e64d3,
-// log format 10), 0.8.0 (commit 7b7d4a9d, log format 11), 0.9.0 (commit 52c61bbf, log format 12) or 0.10.0 (commit
-// 1432995a, log format 13). A stack or node keeps such data across later releases until it changes, so a shim is still
-// needed after its release has been replaced everywhere.
+// log format 10), 0.8.0 (commit 7b7d4a9d, log format 11), 0.9.0 (commit 52c61bbf, log format 12), 0.10.0 (commit
+// 1432995a, log format 13) or 0.11.0 (commit cfa9a227, log format 14). A stack or node keeps such data across later
+// releases until it changes, so a shim is still needed after its release has been replaced everywhere.
 //
 // A shim must never apply to a stack that only later releases deployed. It needs evidence that only the earlier release
 // leaves, such as its notice, or it must skip the stacks that [IsAsRendered] has marked.
@@ -45,7 +45,6 @@
 //   - [deferLifetimes], [HasUnknownClaims], formerVIP in reconcile/internal/address and deployedBinding in
 //     sync/kubernetes: Services, claims and pods had no lifetimes of their own.
 //   - [PredatesReading]: a route or port of a private ingress class, gateway or load balancer keeps serving everyone.
-//   - writtenHome in reconcile: a written repository mount was no volume, yet its single replica stays with the files.
 //   - cluster/worker/stoporder.go: a pod is recognized by its DNS domain, because its service has no kind.
 //   - sync/internal/settings: warnAboutWatchtowerRule reports the rule that init wrote in place of Watchtower.
 //
@@ -60,6 +59,11 @@
 // # Stacks that 0.8.0 deployed
 //
 //   - [WithoutRestarts]: the health check of an image restarted a task, and restartUnhealthy: true was not stored.
+//
+// # Stacks that 0.9.0 deployed
+//
+//   - cancelOlderRefresh in reconcile: a refresh overwrote the digests of the running specs, and may still wait for a
+//     job or a snapshot. It is canceled with an event.
 //
 // # Stacks that any earlier release deployed
 //
@@ -87,29 +91,26 @@
 //
 // # State and files that 0.4.0 left
 //
-//   - reconcile: hasRevertEntry tells a history that lacks the entry of a reverted deployment, and the index counts the
+//   - reconcile: deployment.HasRevertEntry recognizes a history that lacks the entry of a reverted deployment, and the index counts the
 //     addresses that finished runs kept.
 //   - cluster/api: progress reads the rollback of a value that has no outcome.
 //   - cluster/disk/writablemount: a copy may lack its OwnerService and MountPoints.
 //   - cluster/disk/volumeid: an identity or marker may lack its generation.
 //
-// # Nodes and clients of an earlier release
+// # Reasons that earlier releases stored
 //
-//   - Log formats 2 to 9: [UnsupportedKey] blocks a stack that some node could not read. state.Command.Adapt leaves
-//     out the other fields that have a `since` tag. The constants in reconcile/state/format.go gate the rest.
-//   - Log format 12: a refresh overwrites the digests of the running specs (format12.go in reconcile/images).
-//   - Log format 8: [deferJobRules] leaves out what makes a Kubernetes Job wait for all its containers and run once.
-//   - Log format 4: data.ExclusionOf and volumes.DataGates work without reported image volumes.
-//   - Up to 0.3.0, messages had no cause codes, and nodes compared their text. Package sentence has those texts and
-//     parses them.
-//   - Up to 0.4.0, reasons did not declare their next step, which package sentence finds in their text. Daemons sent no
-//     verdict (api.VerdictOf), and refuse a plan with lifetimes (withoutLifetimes in cluster/api).
-//   - 0.1.0 looks up only the latest value of a secret (usedBySpec in cluster/control/vault), and its leader seals
-//     only that value for a new node (the fallback in the worker).
-//   - 0.1.0 forwards a request to rotate the CA without starting the rotation (cluster/member/membership).
-//   - 0.1.0 drops the vouchers of cluster/transport/gossip as packets that it cannot decrypt, which their prefix ensures.
-//   - 0.1.0 clients resume the event stream by key alone (eventCursor in cluster/api).
-//   - 0.2.0 clients read outages and notices instead of concerns (addConcerns in cluster/api).
+//   - Up to 0.3.0, messages had no cause codes. Package sentence has those texts and parses them.
+//   - Up to 0.4.0, reasons did not declare their next step, which package sentence finds in their text.
 //
-// Released Go names that moved are listed in .ci/compat-moved.
+// # Nodes of an earlier release
+//
+// Agents of 0.11.0 run beside this build during an upgrade. [UnsupportedKey] blocks a stack that they could not read,
+// and [state.Command.Adapt] leaves out the other fields that have a later `since` tag.
+//
+// While the log is older than [state.OldestPeerFormat], the leader makes no decisions, so those need no gates. Only the
+// code that still runs then checks for an older format:
+//
+//   - The worker: volumes.DataGates and volumes.RecordWorkCopy.
+//   - Liveness and leases: nodes.Observe and lease.Watch.Lapses.
+//   - Status: sites.Groups.AwaitsAnswer and hasFailedByItself in package answers.
 package compat

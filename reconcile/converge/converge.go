@@ -207,11 +207,6 @@ const (
 	ReasonRecovered = "task.recovered"
 )
 
-// ReasonBackoff is never reported.
-//
-// Deprecated: a task that is backing off reports the reason of its last exit.
-const ReasonBackoff = "task.backoff"
-
 // Next returns the actions to perform now and the report of every assigned task.
 func Next(in Input) Output {
 	out := Output{Reports: make(map[string]state.Report, len(in.Assigned))}

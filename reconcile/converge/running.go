@@ -11,11 +11,8 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// NeverPassed starts the description of a check that has used up its retries without ever passing. At the start of
-// [Memory.Why], it has the same effect as [Memory.NeverPassed].
-const NeverPassed = sentence.NeverPassed
-
-// checkError returns the last error of a check, which is named as in [Memory.NeverPassed].
+// checkError returns the last error of a check, which is named as in [Memory.NeverPassed]. An error that
+// starts with [sentence.NeverPassed] has the same effect as that mark.
 func (m *Memory) checkError(name string) (why string, neverPassed bool) {
 	why = m.Why
 	if name != "" {
@@ -31,7 +28,7 @@ func (m *Memory) checkDetail() string {
 	case why == "":
 		return ""
 	case neverPassed:
-		return ": " + NeverPassed + why
+		return ": " + sentence.NeverPassed + why
 	}
 	return ": " + m.Why
 }

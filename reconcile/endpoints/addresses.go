@@ -57,9 +57,6 @@ func (s Service) VirtualIPs(network string) (all []string) {
 	return all
 }
 
-// HasMoved reports whether the service's main address on a network leads to a successor.
-func (s Service) HasMoved(network string) bool { return slices.Contains(s.yielded, s.VIPs[network]) }
-
 // shareAddresses leaves each address to the holder that suits clients best.
 func shareAddresses(v *state.View, services []Service) {
 	type holder struct {

@@ -1,5 +1,5 @@
 // Package plan has the result of every decision: steps for users, and items for the Raft log. It also has the reasons
-// that several packages share. Package reconcile exports its types under the same names.
+// that several packages share.
 package plan
 
 import (

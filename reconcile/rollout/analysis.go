@@ -3,7 +3,6 @@ package rollout
 import (
 	"cmp"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
@@ -186,11 +185,4 @@ func (m *machine) checkAnalysis() bool {
 		svc.Reason = why
 	}
 	return found == Failed
-}
-
-// Analyses reports whether any rollout step of a service has an analysis.
-//
-// Deprecated: Inspect the result of [Steps] instead.
-func Analyses(target *manifest.Service) bool {
-	return slices.ContainsFunc(Steps(target), func(s manifest.CanaryStep) bool { return len(s.Analysis) > 0 })
 }

@@ -33,11 +33,6 @@ func (x *Index) IsBehind(v *state.View, stack, frontend *state.Stack) bool {
 	return stack.Name != frontend.Name && !frontend.Removing && x.Group(v, stack) == x.Group(v, frontend)
 }
 
-// IsBehind is [Index.IsBehind] for a single question.
-func IsBehind(v *state.View, stack, frontend *state.Stack) bool {
-	return new(Index).IsBehind(v, stack, frontend)
-}
-
 // Group returns a key that is the same for the stacks of a source that networks connect.
 func (x *Index) Group(v *state.View, stack *state.Stack) string {
 	if x.joined == nil || x.joinedAt != v.Index {

@@ -165,15 +165,6 @@ func (r Route) definedFor(t endpoints.Task) *manifest.Route {
 	return r.Route
 }
 
-// AuthService returns the service for forward authentication. ok is false if the route has none,
-// or if it is in another stack and shares no network with the route's service.
-func (r Route) AuthService(v *state.View, o endpoints.Observer) (s endpoints.Service, ok bool) {
-	if r.ForwardAuth == nil {
-		return s, false
-	}
-	return r.helper(v, o, r.ForwardAuth.Service)
-}
-
 func (r Route) helper(v *state.View, o endpoints.Observer, key string) (s endpoints.Service, ok bool) {
 	if !strings.Contains(key, "/") {
 		key = state.ServiceKey(r.Stack, key)

@@ -253,11 +253,6 @@ func (b *Board) Hold(node, service string, spec *manifest.Service) {
 	b.Adjust(service, Held{Node: node, Spec: spec, Leaving: true}, 1)
 }
 
-// Leave undoes a Hold.
-func (b *Board) Leave(node, service string, spec *manifest.Service) {
-	b.Adjust(service, Held{Node: node, Spec: spec, Leaving: true}, -1)
-}
-
 // Publish reserves the host ports of a spec for a service that already runs on the node. It reports
 // whether all were free; otherwise it reserves none.
 func (b *Board) Publish(node, service string, spec *manifest.Service) bool {

@@ -50,7 +50,7 @@ func TestKeptBoardIsAsANewOne(t *testing.T) {
 		}
 		leave := func(b *schedule.Board, x task) {
 			if x.leaving {
-				b.Leave(x.node, x.service, x.spec)
+				b.Adjust(x.service, schedule.Held{Node: x.node, Spec: x.spec, Leaving: true}, -1)
 			} else {
 				b.Release(x.node, x.service, x.spec)
 			}

@@ -34,14 +34,8 @@ func (r Report) String() string {
 	return b.String()
 }
 
-// Test checks a source step by step and reports which step fails. It fetches the tip with the
-// default limits into a temporary directory and keeps nothing.
-func Test(ctx context.Context, spec Spec) Report {
-	return testSource(ctx, spec, Limits{}.withDefaults(), "")
-}
-
-// Test is like the function [Test], with the limits and the disk of this Store. It starts from an empty repository
-// and fetches exactly as [Store.Visit] does.
+// Test checks a source step by step and reports which step fails. It starts from an empty repository, fetches exactly
+// as [Store.Visit] does, and keeps nothing.
 func (s *Store) Test(ctx context.Context, spec Spec) Report {
 	holds.Delete(spec.pollKey()) // a user may try once during Retry-After
 	return testSource(ctx, spec, s.limits, s.dir)

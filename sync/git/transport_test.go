@@ -402,7 +402,7 @@ func TestCredentialsInTheURL(t *testing.T) {
 	mustPull(t, newStore(t, Limits{}), spec)
 	spec.Branch = "no"
 	_, err := pull(t, newStore(t, Limits{}), spec)
-	shown := fmt.Sprintf("%v %+v %#v %s %q %v", spec, spec, spec, spec, spec, err) + spec.Location() + Test(testCtx(t), spec).String()
+	shown := fmt.Sprintf("%v %+v %#v %s %q %v", spec, spec, spec, spec, spec, err) + spec.Location() + newStore(t, Limits{}).Test(testCtx(t), spec).String()
 	var log strings.Builder
 	slog.New(slog.NewTextHandler(&log, nil)).Info("x", "spec", spec, "auth", spec.Auth, "error", err)
 	slog.New(slog.NewJSONHandler(&log, nil)).Info("x", "spec", spec, "event", Event{Spec: spec, Err: err}, "auth", Auth{Token: canary, PrivateKey: canary, Passphrase: canary}, "error", err)
@@ -539,7 +539,7 @@ func TestSourceTest(t *testing.T) {
 	} {
 		spec := base
 		c.change(&spec)
-		rep := Test(testCtx(t), spec)
+		rep := newStore(t, Limits{}).Test(testCtx(t), spec)
 		var got []string
 		for _, s := range rep.Steps {
 			mark := ""

@@ -9,16 +9,6 @@ import (
 // cluster without a name can run the repository.
 func (l *Loader) PossibleClusters() []string { return l.settings.PossibleClusters() }
 
-// SelectingClusters returns the clusters of gitops.yaml if it selects stacks by cluster, and nil otherwise.
-//
-// Deprecated: Use [Loader.PossibleClusters], which also has the clusters that differ only in their overrides.
-func (l *Loader) SelectingClusters() []string {
-	if !l.settings.SelectsStacks() {
-		return nil
-	}
-	return l.settings.ClusterNames()
-}
-
 func (l *Loader) hostCluster() string { return *cmp.Or(l.opts.HostCluster, &l.opts.Cluster) }
 
 // dropUnselected removes the stacks of other clusters from kept. They are rendered all the same, because a directory
