@@ -17,7 +17,9 @@ import (
 
 // logOf is a log of a format: a line for each entry, with its term, the hash of the state after it, its result as JSON, and the entry itself, tab by tab. Once the
 // format is released the file never changes: -write is for before that.
-func logOf(format int) string { return fmt.Sprintf("../../fixtures/testdata/state/format-%d.log", format) }
+func logOf(format int) string {
+	return fmt.Sprintf("../../fixtures/testdata/state/format-%d.log", format)
+}
 
 var write = flag.Bool("write", false, "write the log of the newest format anew")
 
