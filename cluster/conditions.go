@@ -23,6 +23,9 @@ func (n *Node) Conditions() []state.Reason {
 	if why, paused := recovery.Pending(n.View()); paused {
 		return []state.Reason{why}
 	}
+	if why, isPending := n.pendingUpgrade(n.View()); isPending {
+		return []state.Reason{why}
+	}
 	return nil
 }
 

@@ -30,16 +30,17 @@ func (l *leader) leaderControllers() []control.Controller {
 	list := []control.Controller{
 		control.OnLeader("scheduler", l.runDecisionLoop),
 		control.OnLeader("liveness", runLivenessChecks),
-		control.OnLeader("state-collection", l.runGarbageCollection),
-		control.OnLeader("admission", l.admission.Run),
-		control.OnLeader("checks", l.admission.RunCheckPolls),
-		control.OnLeader("file-retention", l.admission.RunFileRetention),
-		control.OnLeader("pod-rules", l.restore.After(l.admission.RunPodRules)),
-		control.OnLeader("late-images", l.restore.After(l.admission.RetryLateImages(l.Operate))),
-		control.OnLeader("job-images", l.restore.After(l.admission.RunJobImageChecks)),
-		control.OnLeader("one-off-tasks", l.restore.After(runOneOffCleanup)),
-		control.OnLeader("measurement", l.restore.After(l.meter.RunLeader)),
+		control.OnLeader("state-collection", l.afterUpgrade(l.runGarbageCollection)),
+		control.OnLeader("admission", l.afterUpgrade(l.admission.Run)),
+		control.OnLeader("checks", l.afterUpgrade(l.admission.RunCheckPolls)),
+		control.OnLeader("file-retention", l.afterUpgrade(l.admission.RunFileRetention)),
+		control.OnLeader("pod-rules", l.whenActive(l.admission.RunPodRules)),
+		control.OnLeader("late-images", l.whenActive(l.admission.RetryLateImages(l.Operate))),
+		control.OnLeader("job-images", l.whenActive(l.admission.RunJobImageChecks)),
+		control.OnLeader("one-off-tasks", l.whenActive(runOneOffCleanup)),
+		control.OnLeader("measurement", l.whenActive(l.meter.RunLeader)),
 		control.OnLeader("restore", l.restore.Run),
+		control.OnLeader("upgrade-notice", l.restore.After(l.runUpgradeNotice)),
 	}
 	if l.cfg.Leases != nil {
 		list = append(list, control.OnLeader("lease-watch", l.restore.After(l.runLeaseWatch)))
@@ -52,7 +53,7 @@ func (l *leader) leaderControllers() []control.Controller {
 	}
 	for _, f := range l.features {
 		for _, c := range f.Controllers {
-			list = append(list, c.WrapLeader(l.restore.After))
+			list = append(list, c.WrapLeader(l.whenActive))
 		}
 	}
 	return append(list, l.cfg.Controllers...)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
@@ -33,10 +34,20 @@ type leader struct {
 
 	gossipChanged <-chan struct{} // nil on a standalone node
 	nodesWake     time.Time       // log time at which liveness is due again, or zero
+
+	// See upgrade.go. The times are log times, or zero.
+	waitingSince time.Time
+	raiseAt      time.Time
+	upgraded     chan struct{} // closed once the log has [state.OldestPeerFormat]
+	resumedAt    atomic.Pointer[time.Time]
 }
 
 func newLeader(n *Node, term uint64) *leader {
 	l := &leader{Node: n, term: term, electedAt: n.cfg.Store.Now(), wakes: map[string]time.Time{}}
+	l.upgraded = make(chan struct{})
+	if hasPeerFormat(n.View()) {
+		close(l.upgraded)
+	}
 	l.admission = n.reviewer.NewPipeline(l)
 	l.members = &membership.Leader{Manager: n.member, Leader: l}
 	l.restore = n.recovery.NewResumer(l, l.admission.ReloadAll)
@@ -68,6 +79,9 @@ func (l *leader) beginTerm(ctx context.Context) error {
 func (l *leader) Now() plan.Now {
 	now := l.now()
 	now.Led = l.electedAt
+	if at := l.resumedAt.Load(); at != nil {
+		now.Resumed = *at
+	}
 	return now
 }
 

@@ -31,8 +31,10 @@ func (l *leader) runDecisionLoop(ctx context.Context, _ control.Leader) error {
 	wake := time.NewTimer(0)
 	defer wake.Stop()
 	for {
-		if err := l.admission.Tick(ctx); err != nil {
-			return err
+		if l.endUpgradeWait(l.View()) {
+			if err := l.admission.Tick(ctx); err != nil {
+				return err
+			}
 		}
 		view := l.View()
 		moved, err := l.decide(ctx, view)
@@ -89,13 +91,14 @@ func (l *leader) decide(ctx context.Context, view *state.View) (bool, error) {
 	if l.restore.IsPaused() {
 		return false, nil
 	}
-	if view.Format < state.Format && view.Format < view.Readable(l.cfg.ID) {
-		// Any command of the leader raises the log format, but an idle cluster has none.
-		_, err := l.Propose(ctx, state.Command{Actor: "leader"})
-		return true, err
-	}
 	if moved, err := l.recordLiveness(ctx, view); moved || err != nil {
 		return moved, err
+	}
+	if moved, err := l.raiseFormat(ctx, view); moved || err != nil {
+		return moved, err
+	}
+	if !l.endUpgradeWait(view) {
+		return false, nil
 	}
 	return l.decideStacks(ctx, view)
 }
@@ -170,8 +173,8 @@ func (l *leader) nextWake() time.Duration {
 	if at := l.admission.NextRenewal(); !at.IsZero() {
 		waits = append(waits, at.Sub(l.cfg.Now()))
 	}
-	if !l.nodesWake.IsZero() {
-		waits = append(waits, l.nodesWake.Sub(l.cfg.Store.Now()))
+	if at := plan.Earlier(l.nodesWake, l.raiseAt); !at.IsZero() {
+		waits = append(waits, at.Sub(l.cfg.Store.Now()))
 	}
 	if len(l.wakes) > 0 {
 		waits = append(waits, slices.MinFunc(slices.Collect(maps.Values(l.wakes)),

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -103,6 +104,7 @@ type machine struct {
 	joinKey *trust.Key
 	held    *trust.Identity
 	starts  uint64
+	format  int // that its record claims, if not the current one
 	stop    func()
 	images  *stock
 	noKey   error        // why it can make no key of the overlay
@@ -212,7 +214,7 @@ func (w *world) first(name string) *machine {
 
 func (m *machine) self() state.Node {
 	return state.Node{
-		Name: m.name, Platform: "linux/amd64", CPU: 4e9, Memory: 8 << 30, DataRoot: filepath.Join(m.dir, "data"), Version: "1.0.0", Format: state.Format, SealKey: m.key.Public(),
+		Name: m.name, Platform: "linux/amd64", CPU: 4e9, Memory: 8 << 30, DataRoot: filepath.Join(m.dir, "data"), Version: "1.0.0", Format: cmp.Or(m.format, state.Format), SealKey: m.key.Public(),
 		Role: state.RoleServer, Addr: m.address, Port: m.at(m.port), Gossip: m.at(m.port + 1), Boot: "boot",
 	}
 }

@@ -239,7 +239,7 @@ func (n *Node) Changed(after uint64) <-chan struct{} { return n.cfg.Store.Change
 func (n *Node) propose(ctx context.Context, cmd state.Command) (state.Result, error) {
 	if v := n.View(); cmd.Term != 0 && v.Format < state.Format {
 		// The leader raises the log format once all nodes support it.
-		cmd.Format = v.Readable(n.cfg.ID)
+		cmd.Format = max(cmd.Format, v.Readable(n.cfg.ID))
 	}
 	if max(n.View().Format, cmd.Format) < state.RecordsFormat && cmd.HasRecords() {
 		return state.Result{}, errOldNodes

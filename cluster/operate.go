@@ -167,6 +167,9 @@ func (n *Node) operateOnce(ctx context.Context, op api.Operation) (api.Result, e
 	if err := n.awaitRestore(ctx, op.Kind); err != nil {
 		return api.Result{}, err
 	}
+	if err := n.checkUpgrade(op.Kind); err != nil {
+		return api.Result{}, err
+	}
 	n.refreshWritesFor(ctx, op)
 	return n.handleGated(ctx, op, handle)
 }

@@ -136,7 +136,7 @@ func (s *serviceRun) checkPlacementDeadline(svc *state.Service, target *manifest
 		policy = target.Rollback
 	}
 	needsOperator := svc.Stable == "" && machine.NeedsOperator(svc.Reason)
-	if end := svc.Started.Add(policy.Deadline.Std()); s.now.Log.Before(end) && !needsOperator {
+	if end := plan.Later(svc.Started, s.now.Resumed).Add(policy.Deadline.Std()); s.now.Log.Before(end) && !needsOperator {
 		s.plan.WakeAt(s.name, end)
 		return false
 	}

@@ -117,6 +117,7 @@ func (s *serviceDraft) stepRollout() {
 		Migrated:       s.isMigrated,
 		Migrating:      func() string { return migration.MigratingData(s.v, svc, s.slots) },
 		Now:            s.now.Log,
+		Resumed:        s.now.Resumed,
 	}
 	if svc.Step == state.StepPaused {
 		in.ProvenAt = probation.ProvenAt(s.v, s.key, svc)

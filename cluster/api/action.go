@@ -36,6 +36,9 @@ const (
 	RunsLocally
 	// MovesTasks could leave files behind that tasks wrote to repository mounts, so their node reports them first.
 	MovesTasks
+	// RunsBesideOldNodes works while the leader waits for nodes to be upgraded: it ends a restore, or only gives up
+	// a node or a token.
+	RunsBesideOldNodes
 
 	forceApproves  // Force is an approval, which needs cluster scope
 	takesSource    // Scope may name a source

@@ -19,9 +19,10 @@ func TestActionTraits(t *testing.T) {
 			OpRestoreApprove, OpSync, OpApprove, OpSourceAdd, OpNodeConfirmGone, OpNodeRemove, OpAccessCreate,
 			OpAccessRemove, SetSource.Kind,
 		},
-		RunsLocally:   {OpRestart, Stop.Kind, Start.Kind},
-		MovesTasks:    {OpNodeDrain, OpNodeLabel, OpNodeRemove, MoveVolume.Kind},
-		forceApproves: {OpRollback, RollBackWithData.Kind, OpResume, OpUnpin, OpRetry},
+		RunsBesideOldNodes: {OpRestoreApprove, OpNodeRemove, OpNodeConfirmGone, OpAccessRemove, OpTokenRemove},
+		RunsLocally:        {OpRestart, Stop.Kind, Start.Kind},
+		MovesTasks:         {OpNodeDrain, OpNodeLabel, OpNodeRemove, MoveVolume.Kind},
+		forceApproves:      {OpRollback, RollBackWithData.Kind, OpResume, OpUnpin, OpRetry},
 		takesSource: {
 			OpSecretSet, OpRegistryLogin, OpRegistryLogout, CreateSOPSKey.Kind, ImportSOPSKeys.Kind,
 			RemoveSOPSKey.Kind,

@@ -49,16 +49,18 @@ var builtinActions = []Action[noPayload]{
 	newAction(OpNodePause, RoleAdmin, clusterScope, onlyFields(requireNode)),
 	newAction(OpNodeResume, RoleAdmin, clusterScope, onlyFields(requireNode), KeepsDeployed),
 	newAction(OpNodeLabel, RoleAdmin, clusterScope, onlyFields(requireNode, checkLabels), KeepsDeployed, MovesTasks),
-	newAction(OpNodeRemove, RoleAdmin, clusterScope, onlyFields(requireNode), KeepsDeployed, RunsWhilePaused, MovesTasks),
-	newAction(OpNodeConfirmGone, RoleAdmin, clusterScope, onlyFields(requireNode), KeepsDeployed, RunsWhilePaused),
+	newAction(OpNodeRemove, RoleAdmin, clusterScope, onlyFields(requireNode), KeepsDeployed, RunsWhilePaused, MovesTasks,
+		RunsBesideOldNodes),
+	newAction(OpNodeConfirmGone, RoleAdmin, clusterScope, onlyFields(requireNode), KeepsDeployed, RunsWhilePaused,
+		RunsBesideOldNodes),
 	newAction(OpTokenCreate, RoleAdmin, clusterScope, onlyFields(validateTokenCreate)),
-	newAction(OpTokenRemove, RoleAdmin, clusterScope, onlyFields(requireToken)),
+	newAction(OpTokenRemove, RoleAdmin, clusterScope, onlyFields(requireToken), RunsBesideOldNodes),
 	newAction(OpRotate, RoleAdmin, clusterScope, onlyFields(validateRotate)),
 	newAction(OpAccessCreate, RoleAdmin, clusterScope, onlyFields(validateAccessCreate), RunsWhilePaused),
-	newAction(OpAccessRemove, RoleAdmin, clusterScope, onlyFields(requireToken), RunsWhilePaused),
+	newAction(OpAccessRemove, RoleAdmin, clusterScope, onlyFields(requireToken), RunsWhilePaused, RunsBesideOldNodes),
 	newAction(OpNetworkEnable, RoleAdmin, clusterScope, onlyFields(validateNetwork)),
 	newAction(OpNetworkDisable, RoleAdmin, clusterScope, onlyFields(validateNetwork)),
-	newAction(OpRestoreApprove, RoleAdmin, clusterScope, onlyFields(), RunsWhilePaused),
+	newAction(OpRestoreApprove, RoleAdmin, clusterScope, onlyFields(), RunsWhilePaused, RunsBesideOldNodes),
 }
 
 // OperationKinds lists the kinds of operation that every [Backend] handles. See also [Action].

@@ -40,6 +40,7 @@ type Sighting struct {
 	Node        string
 	Incarnation uint64 // of the observed agent
 	Presence    Presence
+	Format      int           // the newest log format that the agent reads, or 0 if unknown
 	For         time.Duration // how long the presence has lasted
 	Unreached   time.Duration // how long replication to the node has been failing
 }
@@ -86,7 +87,8 @@ func Observe(v *state.View, seen []Sighting, now plan.Now) (p plan.Plan, wake ti
 		switch {
 		case !known || s.Incarnation < e.Value.Incarnation:
 		case was != nil:
-			if s.Presence == PresenceAlive && s.Incarnation >= was.Incarnation {
+			isLeftBehind := s.Format > 0 && s.Format < v.Format // it has halted, and runs as in a partition
+			if s.Presence == PresenceAlive && s.Incarnation >= was.Incarnation && !isLeftBehind {
 				back[s.Node] = true
 				e.Value.Gone, e.Value.Incarnation = nil, s.Incarnation
 				addNodeChange(&p, plan.ActReturn, s.Node, e,

@@ -20,6 +20,9 @@ type Now struct {
 	// Led is the log time at which this leader was elected. An earlier leader may have acted until
 	// then.
 	Led time.Time
+	// Resumed is the log time at which this leader stopped waiting for old nodes, or zero. No deadline counts from an
+	// earlier time.
+	Resumed time.Time
 	// Calendar evaluates schedules and sync windows. If it is nil, neither ever fires.
 	Calendar manifest.Calendar
 }

@@ -75,7 +75,7 @@ func (m *machine) checkRolloutDeadline() bool {
 	if limit == 0 || svc.Step == state.StepRollback || Waits(svc) || idleCanary {
 		return false
 	}
-	if m.isBefore(svc.Started.Add(limit.Std())) {
+	if m.isBefore(plan.Later(svc.Started, m.in.Resumed).Add(limit.Std())) {
 		return false
 	}
 	svc.Reason = plan.Reasonf(catalog.RolloutDeadline, "the rollout did not finish within its deadline of %s", limit)
@@ -134,7 +134,7 @@ func (m *machine) startOf(t *Task, at time.Time) time.Time {
 // deadlineOf returns when a task must be ready. A prepared task's clock restarts when it is told to
 // run.
 func (m *machine) deadlineOf(t *Task) time.Time {
-	return m.startOf(t, t.Made).Add(m.policy.Deadline.Std() + t.Extension)
+	return plan.Later(m.startOf(t, t.Made), m.in.Resumed).Add(m.policy.Deadline.Std() + t.Extension)
 }
 
 // checkTask reports whether a task has failed: it exited or turned unhealthy before the rollout

@@ -101,6 +101,8 @@ type Input struct {
 	// Dry requests all moves without waiting for stopping tasks.
 	Dry bool
 	Now time.Time // log time
+	// Resumed is [plan.Now.Resumed].
+	Resumed time.Time
 	// Exclusion says which old tasks must be gone before a new task starts.
 	Exclusion Exclusion
 	// Migrated makes pause the default failure action, because a new image has run on local data.

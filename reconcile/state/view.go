@@ -124,7 +124,8 @@ func (v *View) ReleaseOf(st *Stack, service, spec string) *Release {
 	return &Release{}
 }
 
-// Readable returns the newest log format that every node reads. self is the ID of the calling node.
+// Readable returns the newest log format that every node reads, apart from those that the log has left behind. self is the
+// ID of the calling node.
 func (v *View) Readable(self string) int {
 	least := Format
 	for id, e := range v.Nodes.All() {
@@ -132,7 +133,7 @@ func (v *View) Readable(self string) int {
 			least = min(least, max(e.Value.Format, 1))
 		}
 	}
-	return least
+	return max(least, v.Format)
 }
 
 // Hash returns the XOR of all object checksums, which is equal on all nodes at the same index. It

@@ -35,13 +35,15 @@ type Host struct {
 
 // Feature is what a feature adds to a node. Every field is optional.
 type Feature struct {
-	// Controllers on the leader wait while a restored cluster is paused.
+	// Controllers on the leader wait while a restore or old nodes pause the cluster.
 	Controllers []control.Controller
 	Operations  []Operation
 	Routes      []api.Route
 	Metrics     func(api.Emit)
 	// Notices returns the feature's problems. Each becomes an [api.Concern]. It must not block.
 	Notices func(*state.View) []api.Notice
+	// Announce tells operators at once why the leader runs no controllers. It must not write to the log.
+	Announce func(ctx context.Context, title string, why state.Reason)
 	// AmendNode may alter a drain, pause, resume or label change before it is committed. It runs in the
 	// decision loop and must not block.
 	AmendNode func(*state.View, *NodeChange) error

@@ -159,13 +159,13 @@ func (p *planner) checkDeadlines(op *Operation) string {
 	if op.Phase == Stopping {
 		limit = stopTimeout
 	}
-	if p.hasPassed(op.Since.Add(limit)) {
+	if p.hasPassed(plan.Later(op.Since, p.now.Resumed).Add(limit)) {
 		return fmt.Sprintf("phase %s timed out after %s", op.Phase, limit)
 	}
 	for _, part := range op.Parts {
 		limit := cmp.Or(part.Policy.MaxDowntime.Std(), stopTimeout)
 		isHeld := op.stops(part) && !op.HeldAt.IsZero() && op.Phase != Uploading
-		if isHeld && op.Kind == Backup && p.hasPassed(op.HeldAt.Add(limit)) {
+		if isHeld && op.Kind == Backup && p.hasPassed(plan.Later(op.HeldAt, p.now.Resumed).Add(limit)) {
 			return fmt.Sprintf("the service was stopped for %s; raise backup.maxDowntime", limit)
 		}
 	}

@@ -172,6 +172,7 @@ func Liveness(members []gossip.Member, unreached map[string]time.Duration, now t
 			Node:        m.ID,
 			Incarnation: m.Incarnation,
 			Presence:    presences[m.State],
+			Format:      int(m.Meta.Format),
 			For:         max(0, now.Sub(m.Since)),
 			Unreached:   unreached[m.ID],
 		}

@@ -79,9 +79,10 @@ func NewWithDetails(host feature.Host, clusterName string, details Details) feat
 			feature.On(api.NotifyRemove, n.remove),
 			feature.On(api.NotifyTest, n.test),
 		},
-		Routes:  []api.Route{api.NotifyList.Handle(list)},
-		Metrics: n.metrics,
-		Notices: n.notices,
+		Routes:   []api.Route{api.NotifyList.Handle(list)},
+		Metrics:  n.metrics,
+		Notices:  n.notices,
+		Announce: n.announce,
 	}
 }
 

@@ -65,6 +65,10 @@ func nodeConcerns(n *state.Node, e Evidence) []Concern {
 			c.Reason = catalog.NodeHeld
 			c.Action = "if it is down, run `gitopsctl node confirm-gone " + n.Name + "` to replace its tasks"
 		}
+		if n.Format > 0 && n.Format < state.OldestPeerFormat {
+			c.Message += ", or cannot read the cluster's log with gitopsd " + n.Version
+			c.Action = "upgrade gitopsd there, or " + c.Action
+		}
 		if n.Availability == state.Drained { // planned maintenance
 			c.Severity = SeverityWarning
 		}
