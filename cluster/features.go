@@ -1,11 +1,7 @@
 package cluster
 
 import (
-	"context"
-	"errors"
-
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/cluster/data/disklook"
 	"github.com/gitopsd/gitopsd/cluster/data/writtenfiles"
@@ -26,6 +22,7 @@ func (n *Node) Host() feature.Host {
 	return feature.Host{
 		State: nodeState{n}, ID: n.cfg.ID, Backend: n, Fresh: n, Live: n, Planner: n,
 		Peers: n.peers, Secrets: n.secrets, Blobs: n.cfg.Blobs, Worker: n.worker, Logger: n.log,
+		PreviousResult: n.previousResult, Features: func() []feature.Feature { return n.features },
 	}
 }
 
@@ -83,40 +80,3 @@ func (n *Node) Notices(v *state.View) (notices []api.Notice) {
 	}
 	return notices
 }
-
-// handlerFor returns the built-in or feature handler of an operation kind, or nil.
-func (n *Node) handlerFor(kind api.OperationKind) handler {
-	for _, f := range n.features {
-		for _, o := range f.Operations {
-			if o.Kind == kind {
-				return func(n *Node, ctx context.Context, op api.Operation) (api.Result, error) {
-					return n.operateFeature(ctx, op, o)
-				}
-			}
-		}
-	}
-	return handlers[kind]
-}
-
-func (n *Node) operateFeature(ctx context.Context, op api.Operation, o feature.Operation) (api.Result, error) {
-	var l *leader
-	if err := n.runInLeaderLoop(ctx, func(current *leader) error { l = current; return nil }); err != nil {
-		return api.Result{}, err
-	}
-	if n.View().Readable(n.cfg.ID) < state.RecordsFormat {
-		return api.Result{}, errOldNodes
-	}
-	commit := func(ctx context.Context, message string, changes ...state.Change) (api.Result, error) {
-		return l.commit(ctx, op, message, changes)
-	}
-	for range control.MaxAttempts {
-		res, err := o.Handle(ctx, feature.Request{Operation: op, Leader: l, Commit: commit})
-		if !errors.Is(err, control.ErrConflict) {
-			return res, err
-		}
-		op.ID += "+" // as in operateInLoop
-	}
-	return api.Result{}, api.Conflictf("%s: conflict with concurrent updates; try again", op.Kind)
-}
-
-var errOldNodes = api.Conflictf("some nodes do not support this feature; upgrade gitopsd on all nodes")

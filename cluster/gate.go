@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
 	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
@@ -26,7 +27,7 @@ func (n *Node) passGate(ctx context.Context, op api.Operation, items []state.Ite
 		return nil, nil
 	}
 	before := n.View()
-	after, err := viewWith(before, items...)
+	after, err := control.ViewWith(before, items...)
 	if err != nil {
 		return nil, err
 	}

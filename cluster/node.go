@@ -269,3 +269,5 @@ func (s nodeState) Now() plan.Now { return s.now() }
 func (s nodeState) Propose(ctx context.Context, cmd state.Command) (state.Result, error) {
 	return s.propose(ctx, cmd)
 }
+
+var errOldNodes = api.Conflictf("some nodes do not support this feature; upgrade gitopsd on all nodes")

@@ -9,6 +9,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
 	"github.com/gitopsd/gitopsd/cluster/member/membership"
 	"github.com/gitopsd/gitopsd/cluster/status/verdict"
@@ -104,7 +105,7 @@ func (n *Node) operateWithRetry(ctx context.Context, op api.Operation) (api.Resu
 		res, err := n.operateOnce(ctx, op)
 		sent = sent || api.KindOf(err) == api.Unknown || errors.Is(err, store.ErrUnknown)
 		// A storage error is worth retrying only if another node can take over.
-		retryable := isUnavailable(err) && (n.View().Nodes.Len() > 1 || !errors.Is(err, store.ErrStorage))
+		retryable := feature.IsUnavailable(err) && (n.View().Nodes.Len() > 1 || !errors.Is(err, store.ErrStorage))
 		switch kind := api.KindOf(err); {
 		case retryable && sent && kind != api.Unknown: // an earlier attempt may have been applied
 			err = api.Unknownf("%v", err)
@@ -119,15 +120,6 @@ func (n *Node) operateWithRetry(ctx context.Context, op api.Operation) (api.Resu
 		}
 		left -= min(time.Since(began), forwardTimeout) // do not count time in which this machine was suspended
 	}
-}
-
-// isUnavailable reports whether an error comes from a missing or failing leader rather than from
-// the request.
-func isUnavailable(err error) bool {
-	kind := api.KindOf(err)
-	noLeader := kind == api.NoQuorum || errors.Is(err, store.ErrNoQuorum) || errors.Is(err, store.ErrNotLeader)
-	resultLost := kind == api.Unknown || errors.Is(err, store.ErrUnknown)
-	return noLeader || resultLost || errors.Is(err, store.ErrStorage)
 }
 
 // operateOnce executes an operation if this node is the leader, and forwards it otherwise.
@@ -172,6 +164,40 @@ func (n *Node) operateOnce(ctx context.Context, op api.Operation) (api.Result, e
 	}
 	n.refreshWritesFor(ctx, op)
 	return n.handleGated(ctx, op, handle)
+}
+
+// handlerFor returns the handler of an operation kind, or nil.
+func (n *Node) handlerFor(kind api.OperationKind) handler {
+	for _, f := range n.features {
+		for _, o := range f.Operations {
+			if o.Kind == kind {
+				return func(n *Node, ctx context.Context, op api.Operation) (api.Result, error) {
+					return n.dispatch(ctx, op, o.Handle)
+				}
+			}
+		}
+	}
+	return handlers[kind]
+}
+
+// dispatch runs the checks of all features and then the handler, in the current term.
+func (n *Node) dispatch(ctx context.Context, op api.Operation, handle feature.Handler) (api.Result, error) {
+	var l *leader
+	if err := n.runInLeaderLoop(ctx, func(current *leader) error { l = current; return nil }); err != nil {
+		return api.Result{}, err
+	}
+	for _, f := range n.features {
+		for _, check := range f.Checks {
+			if err := check(ctx, op); err != nil {
+				return api.Result{}, err
+			}
+		}
+	}
+	return handle(ctx, l.newRequest(op))
+}
+
+func (l *leader) newRequest(op api.Operation) feature.Request {
+	return feature.Request{Operation: op, Leader: l, Write: l.write}
 }
 
 // checkDeployment refuses a step that was advised for an earlier deployment, as from a page that has been open for long.
@@ -242,25 +268,25 @@ func (l *leader) commit(
 	return l.commitRevision(ctx, op, manifest.Revision{}, message, items...)
 }
 
-// commitRevision is commit for an operation that concerns a revision. All operations pass the policy gate here.
 func (l *leader) commitRevision(
 	ctx context.Context, op api.Operation, rev manifest.Revision, message string, items ...state.Item,
 ) (api.Result, error) {
+	return l.newRequest(op).CommitItems(ctx, rev, message, items...)
+}
+
+// write proposes the changes of an operation together with its audit event. All operations pass the policy gate here.
+func (l *leader) write(ctx context.Context, w feature.Write) (api.Result, error) {
+	op, items := w.Operation, w.Items
 	pins, err := l.passGate(ctx, op, items)
 	if err != nil {
 		return api.Result{}, err
 	}
-	event := state.Set(state.EventKey(l.Now().Log, 0), l.auditEvent(op, rev, message))
+	now := l.Now()
+	event := state.Set(state.EventKey(now.Log, 0), w.AuditEvent(now.Wall))
 	if len(items) == 0 {
 		items = []state.Item{{}}
 	}
 	items[0] = slices.Concat(items[0], pins, state.Item{event}) // atomic with the change
 	res, err := l.propose(ctx, state.Command{Request: "op/" + op.ID, Actor: op.Actor, Items: items})
-	return api.Result{Index: res.Index, Again: res.Again, Message: message}, err
-}
-
-func (n *Node) auditEvent(op api.Operation, rev manifest.Revision, message string) state.Event {
-	return state.Event{Time: n.cfg.Now().UTC(), Kind: string(op.Kind), Source: op.Source, Stack: op.Stack,
-		Service: op.Service, Task: op.Task, Revision: rev, Actor: op.Actor, From: op.From,
-		Reason: state.Reason{ID: control.ReasonByOperator, Message: message}}
+	return api.Result{Index: res.Index, Again: res.Again, Message: w.Message}, err
 }

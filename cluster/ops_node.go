@@ -89,7 +89,7 @@ func (n *Node) leadNode(ctx context.Context, r feature.Request, _ struct{}) (api
 	case node.Format < leadFormat:
 		return api.Result{}, api.Conflictf("%s runs an older gitopsd; upgrade it first", node.Name)
 	}
-	if err := n.cfg.Store.TransferLeadership(ctx, servers[at]); err != nil && !isUnavailable(err) {
+	if err := n.cfg.Store.TransferLeadership(ctx, servers[at]); err != nil && !feature.IsUnavailable(err) {
 		return api.Result{}, api.Conflictf("%s did not become the leader: %v", node.Name, err)
 	}
 	return api.Result{}, store.ErrNotLeader

@@ -46,7 +46,7 @@ func (n *Node) checkRollbackTarget(
 	if hasTarget := err == nil && !isRepeatedRollback(s, op); !hasTarget { // pinToEarlier reports that
 		return nil
 	}
-	if v, err = viewWith(v, item); err != nil {
+	if v, err = control.ViewWith(v, item); err != nil {
 		return err
 	}
 	spec, _ := v.Rendered(to.Release)
@@ -61,15 +61,6 @@ func isRepeatedRollback(s *state.Stack, op api.Operation) bool {
 	isRolledBack := s.IsRollback() && s.Pinned.ID == catalog.StackPinned && s.Applied != nil
 	hasFailed := s.Outcome.Kind == state.Stalled || s.Outcome.Kind == state.RolledBack
 	return isRolledBack && !hasFailed && op.Revision == ""
-}
-
-func viewWith(v *state.View, items ...state.Item) (*state.View, error) {
-	if len(slices.Concat(items...)) == 0 {
-		return v, nil
-	}
-	fork := state.Fork(v)
-	_, err := fork.Try(v.At, items)
-	return fork.View(), err
 }
 
 // pinToEarlier applies the rendered stack or, if that is nil, the release of the history that the operation selects.
@@ -92,7 +83,7 @@ func (l *leader) pinToEarlier(ctx context.Context, op api.Operation, rendered *a
 	if err != nil {
 		return api.Result{}, err
 	}
-	if v, err = viewWith(v, item); err != nil {
+	if v, err = control.ViewWith(v, item); err != nil {
 		return api.Result{}, err
 	}
 	spec, isStored := v.Rendered(to.Release)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/cluster/control/vault"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -38,7 +39,7 @@ func (n *Node) setSecret(ctx context.Context, op api.Operation) (api.Result, err
 	if op.Kind == api.OpSecretRevert {
 		message = "secret " + name + " has its previous value again"
 	}
-	event := n.auditEvent(op, manifest.Revision{}, message)
+	event := feature.Write{Operation: op, Message: message}.AuditEvent(n.now().Wall)
 	write := vault.Write{
 		Name:     name,
 		Value:    op.Secret.Value,

@@ -10,6 +10,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/cluster/control/vault"
 	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
 	"github.com/gitopsd/gitopsd/cluster/deploy/forge"
@@ -110,7 +111,7 @@ func (n *Node) syncOnce(ctx context.Context, name string, op api.Operation) (man
 	if err == nil {
 		err = l.admission.Admit(ctx, e.Value, rev)
 	}
-	if isUnavailable(err) || errors.Is(err, control.ErrConflict) {
+	if feature.IsUnavailable(err) || errors.Is(err, control.ErrConflict) {
 		return rev, err
 	}
 	if op.Reason == api.RetriedSync && admission.IsOutage(&e.Value, err) {

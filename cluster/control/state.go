@@ -9,6 +9,7 @@ package control
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
@@ -97,4 +98,14 @@ func ProposeAll(ctx context.Context, s State, actor string, items []state.Item) 
 		items = items[count:]
 	}
 	return nil
+}
+
+// ViewWith returns the view that the items would produce. It commits nothing.
+func ViewWith(v *state.View, items ...state.Item) (*state.View, error) {
+	if len(slices.Concat(items...)) == 0 {
+		return v, nil
+	}
+	fork := state.Fork(v)
+	_, err := fork.Try(v.At, items)
+	return fork.View(), err
 }

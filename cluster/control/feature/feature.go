@@ -1,4 +1,4 @@
-// Package feature is the contract between a node and an optional part of the agent.
+// Package feature is the contract between a node and the parts of the agent that build on it.
 //
 // A feature package takes a [Host] and returns a [Feature]: its controllers, operations, routes,
 // metrics and status notices. gitopsd adds it to the node before the node runs. A feature keeps
@@ -6,7 +6,6 @@
 package feature
 
 import (
-	"context"
 	"log/slog"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
@@ -31,6 +30,10 @@ type Host struct {
 	Blobs   *blob.Store
 	Worker  *worker.Worker
 	Logger  *slog.Logger
+	// PreviousResult returns the result of a request that was already applied.
+	PreviousResult func(api.Operation) (api.Result, bool)
+	// Features returns all features of the node, once it runs.
+	Features func() []Feature
 }
 
 // Feature is what a feature adds to a node. Every field is optional.
@@ -38,8 +41,10 @@ type Feature struct {
 	// Controllers on the leader wait while a restore or old nodes pause the cluster.
 	Controllers []control.Controller
 	Operations  []Operation
-	Routes      []api.Route
-	Metrics     func(api.Emit)
+	// Checks run before the handler of every operation, also of other features.
+	Checks  []Check
+	Routes  []api.Route
+	Metrics func(api.Emit)
 	// Notices returns the feature's problems. Each becomes an [api.Concern]. It must not block.
 	Notices func(*state.View) []api.Notice
 	// Announce tells operators at once why the leader runs no controllers. It must not write to the log.
@@ -58,30 +63,4 @@ type NodeChange struct {
 	Next      state.Node
 	Message   string
 	Also      state.Item // committed atomically with Next
-}
-
-// Request is an authorized, valid operation on the leader.
-type Request struct {
-	api.Operation
-	Leader control.Leader
-	// Commit applies the changes atomically with an audit event, once per request ID. If the
-	// handler returns its [control.ErrConflict], the handler is called again.
-	Commit func(ctx context.Context, message string, changes ...state.Change) (api.Result, error)
-}
-
-// Operation handles one kind of operation. Handlers run concurrently, outside the decision loop.
-type Operation struct {
-	Kind   api.OperationKind
-	Handle func(context.Context, Request) (api.Result, error)
-}
-
-// On returns the operation that calls handle with the decoded payload of an action.
-func On[P any](action api.Action[P], handle func(context.Context, Request, P) (api.Result, error)) Operation {
-	return Operation{Kind: action.Kind, Handle: func(ctx context.Context, r Request) (api.Result, error) {
-		payload, err := action.Payload(r.Operation)
-		if err != nil {
-			return api.Result{}, err
-		}
-		return handle(ctx, r, payload)
-	}}
 }

@@ -114,11 +114,11 @@ func (s *site) expect(problem string) {
 }
 
 func (s *site) accept(key string) error {
-	commit := func(_ context.Context, _ string, changes ...state.Change) (api.Result, error) {
-		s.apply(changes)
+	write := func(_ context.Context, w feature.Write) (api.Result, error) {
+		s.apply(w.Items...)
 		return api.Result{}, nil
 	}
-	_, err := accept(s.Context(), feature.Request{Operation: api.Operation{Volume: key}, Leader: s, Commit: commit}, struct{}{})
+	_, err := accept(s.Context(), feature.Request{Operation: api.Operation{Volume: key}, Leader: s, Write: write}, struct{}{})
 	return err
 }
 

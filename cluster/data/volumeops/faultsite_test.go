@@ -237,8 +237,8 @@ func (s *testSite) push(commit, text string) {
 
 // request calls the handler of an API operation.
 func (s *testSite) request(handle func(*service, feature.Request) (api.Result, error)) {
-	r := feature.Request{Leader: s, Commit: func(_ context.Context, _ string, changes ...state.Change) (api.Result, error) {
-		s.apply(changes)
+	r := feature.Request{Leader: s, Write: func(_ context.Context, w feature.Write) (api.Result, error) {
+		s.apply(w.Items...)
 		return api.Result{}, nil
 	}}
 	r.ID = fmt.Sprint("request", len(workflow.All(s.View())))

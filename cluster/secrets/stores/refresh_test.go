@@ -51,8 +51,8 @@ func (w *world) Propose(_ context.Context, cmd state.Command) (state.Result, err
 }
 
 func (w *world) request() feature.Request {
-	return feature.Request{Leader: w, Commit: func(ctx context.Context, _ string, c ...state.Change) (api.Result, error) {
-		res, err := w.Propose(ctx, state.Command{Items: []state.Item{c}})
+	return feature.Request{Leader: w, Write: func(ctx context.Context, write feature.Write) (api.Result, error) {
+		res, err := w.Propose(ctx, state.Command{Items: write.Items})
 		return api.Result{Index: res.Index}, err
 	}}
 }

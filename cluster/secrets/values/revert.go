@@ -179,8 +179,8 @@ func (s store) revert(ctx context.Context, r feature.Request, selected api.Varia
 	}
 	// A log entry has room for only one set, and only one entry can complete the request.
 	partial := r
-	partial.Commit = func(ctx context.Context, _ string, changes ...state.Change) (api.Result, error) {
-		_, err := r.Leader.Propose(ctx, state.Command{Actor: r.Actor, Items: []state.Item{changes}})
+	partial.Write = func(ctx context.Context, w feature.Write) (api.Result, error) {
+		_, err := r.Leader.Propose(ctx, state.Command{Actor: r.Actor, Items: w.Items})
 		return api.Result{}, err
 	}
 	var result api.Result

@@ -18,7 +18,7 @@ func TestEjectedStackStartsOnlyWithForce(t *testing.T) {
 	}
 	commit(t.Context(), "", state.Set("shop", state.Stack{Name: "shop"}), state.Set("shop/web", state.Service{}),
 		state.Holds.Set(HoldName("shop"), state.Hold{IsEjected: true}))
-	r := feature.Request{Operation: api.Operation{Stack: "shop"}, Leader: leader, Commit: commit}
+	r := feature.Request{Operation: api.Operation{Stack: "shop"}, Leader: leader, Write: writeWith(commit)}
 	if _, err := stop(t.Context(), r, struct{}{}); err != nil { // as a new adoption does
 		t.Fatal(err)
 	}

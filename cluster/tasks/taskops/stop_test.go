@@ -31,7 +31,7 @@ func TestStartReleasesUnreadableHolds(t *testing.T) {
 		return api.Result{}, err
 	}
 	request := func(service string) feature.Request {
-		return feature.Request{Operation: api.Operation{Stack: "shop", Service: service}, Leader: leader, Commit: commit}
+		return feature.Request{Operation: api.Operation{Stack: "shop", Service: service}, Leader: leader, Write: writeWith(commit)}
 	}
 	unreadable := func(name string) state.Change {
 		return state.Set(state.Holds.Key(name), state.Record{Data: []byte(`{"targets":7}`)})
@@ -66,7 +66,7 @@ func TestStartRefusesWhileAVolumeOperationIsUnreadable(t *testing.T) {
 		_, err := leader.state.Try(time.Time{}, []state.Item{changes})
 		return api.Result{}, err
 	}
-	request := feature.Request{Operation: api.Operation{Stack: "shop"}, Leader: leader, Commit: commit}
+	request := feature.Request{Operation: api.Operation{Stack: "shop"}, Leader: leader, Write: writeWith(commit)}
 	commit(t.Context(), "", state.Set("shop", state.Stack{Name: "shop"}),
 		state.Set(state.Holds.Key("shop/volume-1"), state.Record{Data: []byte(`{"targets":7}`)}),
 		state.Set(workflow.Operations.Key("1"), state.Record{Data: []byte(`{"phase":7}`)}))
@@ -79,5 +79,13 @@ func TestStartRefusesWhileAVolumeOperationIsUnreadable(t *testing.T) {
 	_, err = start(t.Context(), request, struct{}{})
 	if holds := deployment.HoldsOn(leader.View(), "shop", "db"); err != nil || len(holds) > 0 {
 		t.Errorf("with force, got %v and the holds %+v", err, holds)
+	}
+}
+
+func writeWith(
+	commit func(context.Context, string, ...state.Change) (api.Result, error),
+) func(context.Context, feature.Write) (api.Result, error) {
+	return func(ctx context.Context, w feature.Write) (api.Result, error) {
+		return commit(ctx, w.Message, w.Items[0]...)
 	}
 }
