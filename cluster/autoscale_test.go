@@ -69,7 +69,7 @@ func TestScaledByAServer(t *testing.T) {
 	has(3, "")
 
 	for _, req := range []api.MeasureRequest{{Task: "shop/web.1.1", Scales: "shop/web"}, {Task: "shop/web.1.1", Scales: "shop/web", Metric: 1}, {Task: "shop/web.1.1", Scales: "shop/db"}} {
-		if _, err := r.Measure(t.Context(), req); api.KindOf(err) != api.Conflict {
+		if _, err := r.meter.Measure(t.Context(), req); api.KindOf(err) != api.Conflict {
 			t.Errorf("a node asks a task what nobody wants of it: %+v, %v", req, err)
 		}
 	}

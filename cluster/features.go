@@ -3,24 +3,15 @@ package cluster
 import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
-	"github.com/gitopsd/gitopsd/cluster/data/disklook"
-	"github.com/gitopsd/gitopsd/cluster/data/writtenfiles"
-	"github.com/gitopsd/gitopsd/cluster/deploy/diff"
-	"github.com/gitopsd/gitopsd/cluster/deploy/localsource"
 	"github.com/gitopsd/gitopsd/cluster/deploy/measure"
-	"github.com/gitopsd/gitopsd/cluster/deploy/sitecheck"
 	"github.com/gitopsd/gitopsd/cluster/member/membership"
-	"github.com/gitopsd/gitopsd/cluster/observe/diskspace"
-	"github.com/gitopsd/gitopsd/cluster/observe/logship"
-	"github.com/gitopsd/gitopsd/cluster/observe/teams"
-	"github.com/gitopsd/gitopsd/cluster/traffic/netpolicy"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
 // Host returns the node's services for features.
 func (n *Node) Host() feature.Host {
 	return feature.Host{
-		State: nodeState{n}, ID: n.cfg.ID, Backend: n, Fresh: n, Live: n, Planner: n,
+		State: nodeState{n}, ID: n.cfg.ID, Backend: n, Fresh: n, Live: n.live, Planner: n.planner,
 		Peers: n.peers, Secrets: n.secrets, Blobs: n.cfg.Blobs, Worker: n.worker, Logger: n.log,
 		PreviousResult: n.previousResult, Features: func() []feature.Feature { return n.features },
 	}
@@ -29,33 +20,20 @@ func (n *Node) Host() feature.Host {
 // Meter returns what measures tasks for rollouts and autoscaling.
 func (n *Node) Meter() *measure.Meter { return n.meter }
 
-// BuiltinFeatures returns the features that need only a [feature.Host], for [Node.Add]. List a new feature here, so
-// that its package can be internal.
-func (n *Node) BuiltinFeatures() []feature.Feature {
-	host := n.Host()
-	return []feature.Feature{
-		logship.New(host),
-		netpolicy.New(host),
-		diff.New(host),
-		disklook.New(host),
-		sitecheck.New(host),
-		writtenfiles.New(host),
+// Member returns what connects the node to the rest of its cluster.
+func (n *Node) Member() *membership.Manager { return n.member }
+
+// addCommands adds the features that no node can do without. They handle all of [api.OperationKinds].
+func (n *Node) addCommands() {
+	n.Add(
 		n.policyFeature(),
 		n.pollFeature(),
-		localsource.New(host),
-		{Operations: []feature.Operation{feature.On(api.LeadNode, n.leadNode)}},
-		teams.New(host, diskspace.VolumeSizes(host)),
-	}
+		feature.Feature{Operations: []feature.Operation{feature.On(api.LeadNode, n.leadNode)}},
+	)
 }
 
-// Add installs features and returns their routes for [api.Config]. Call it before [Node.Run].
-func (n *Node) Add(features ...feature.Feature) (routes []api.Route) {
-	n.features = append(n.features, features...)
-	for _, f := range features {
-		routes = append(routes, f.Routes...)
-	}
-	return routes
-}
+// Add installs features. Call it before [Node.API] and [Node.Run].
+func (n *Node) Add(features ...feature.Feature) { n.features = append(n.features, features...) }
 
 // Metrics reports the metrics of all features. See [api.MetricReporter].
 func (n *Node) Metrics(emit api.Emit) {

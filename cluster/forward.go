@@ -183,3 +183,6 @@ func (n *Node) Voters() (leader string, voters []string) {
 	}
 	return leader, voters
 }
+
+// Silent returns the nodes that gossip reports as down while there is no leader. See [api.Fresh].
+func (n *Node) Silent() []string { return n.member.Silent() }

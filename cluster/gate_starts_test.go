@@ -227,7 +227,7 @@ func TestPlanOfUnchangedStackIgnoresAMovedTag(t *testing.T) {
 	far, move := movingTag()
 	r := startShop(t, onlyUsers, "  web app:stable monitor=1ms pull=always", setup{far: far})
 	move("sha256:root")
-	if p, err := r.PlanRevision(t.Context(), "fleet", ""); err != nil || p.Denied() {
+	if p, err := r.planner.PlanRevision(t.Context(), "fleet", ""); err != nil || p.Denied() {
 		t.Errorf("got %+v and %v", p.Findings, err)
 	}
 }

@@ -51,7 +51,7 @@ func TestLogsOfLaterTasksAreFollowed(t *testing.T) {
 		defer stop()
 		lines, ended := make(chan string, 100), make(chan error, 1)
 		go func() {
-			ended <- a.Logs(ctx, api.LogQuery{Stack: "shop", Follow: true, Tail: 1}, func(l api.LogLine) error { lines <- string(l.Text); return nil })
+			ended <- a.live.Logs(ctx, api.LogQuery{Stack: "shop", Follow: true, Tail: 1}, func(l api.LogLine) error { lines <- string(l.Text); return nil })
 		}()
 		expect := func(want ...string) {
 			t.Helper()
@@ -118,18 +118,18 @@ func TestLogsAreMerged(t *testing.T) {
 		for _, m := range []*machine{a, b} {
 			m.until("the tasks are there", func(v *state.View) bool { return v.Tasks.Len() == 4 })
 			var got []api.LogLine
-			if err := m.Logs(t.Context(), api.LogQuery{Stack: "shop", Tail: -1}, func(l api.LogLine) error { got = append(got, l); return nil }); err != nil {
+			if err := m.live.Logs(t.Context(), api.LogQuery{Stack: "shop", Tail: -1}, func(l api.LogLine) error { got = append(got, l); return nil }); err != nil {
 				t.Fatal(err)
 			}
 			if len(got) != 4*each || !slices.IsSortedFunc(got, func(a, b api.LogLine) int { return a.Time.Compare(b.Time) }) {
 				t.Errorf("%s: %d lines of %d, or not in order of time", m.name, len(got), 4*each)
 			}
 			enough := errors.New("enough")
-			if err := m.Logs(t.Context(), api.LogQuery{Stack: "shop", Tail: -1}, func(api.LogLine) error { return enough }); !errors.Is(err, enough) {
+			if err := m.live.Logs(t.Context(), api.LogQuery{Stack: "shop", Tail: -1}, func(api.LogLine) error { return enough }); !errors.Is(err, enough) {
 				t.Errorf("%s: who has enough gets %v", m.name, err)
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), logs.PollInterval/2)
-			if err := m.Logs(ctx, api.LogQuery{Stack: "shop", Follow: true}, func(api.LogLine) error { return enough }); err != nil {
+			if err := m.live.Logs(ctx, api.LogQuery{Stack: "shop", Follow: true}, func(api.LogLine) error { return enough }); err != nil {
 				t.Errorf("%s: who wants none of the lines that there are gets %v", m.name, err)
 			}
 			cancel()
@@ -153,7 +153,7 @@ func TestLogsOfTasksThatAreGone(t *testing.T) {
 		for _, m := range []*machine{a, b, c} {
 			var got []string
 			read := func(task string) error {
-				return m.Logs(t.Context(), api.LogQuery{Stack: "shop", Task: task, Tail: 10}, func(l api.LogLine) error { got = append(got, string(l.Text)); return nil })
+				return m.live.Logs(t.Context(), api.LogQuery{Stack: "shop", Task: task, Tail: 10}, func(l api.LogLine) error { got = append(got, string(l.Text)); return nil })
 			}
 			if err := read("shop/web.1.2"); err != nil || !slices.Equal(got, []string{"no database"}) {
 				t.Errorf("%s reads %q, %v", m.name, got, err)

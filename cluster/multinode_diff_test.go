@@ -14,10 +14,18 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/cluster/control/peer"
+	"github.com/gitopsd/gitopsd/cluster/data/disklook"
+	"github.com/gitopsd/gitopsd/cluster/data/writtenfiles"
 	"github.com/gitopsd/gitopsd/cluster/deploy/diff"
 	"github.com/gitopsd/gitopsd/cluster/deploy/localsource"
+	"github.com/gitopsd/gitopsd/cluster/deploy/sitecheck"
 	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
+	"github.com/gitopsd/gitopsd/cluster/observe/diskspace"
+	"github.com/gitopsd/gitopsd/cluster/observe/logship"
+	"github.com/gitopsd/gitopsd/cluster/observe/teams"
+	"github.com/gitopsd/gitopsd/cluster/traffic/netpolicy"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -25,7 +33,19 @@ import (
 // deployPinned deploys the stack shop on b and the stack blog on a. No worker runs their tasks.
 func deployPinned(w *world) (a, b, c *machine) {
 	w.noWorkers = true
-	w.routes = func(m *machine) []api.Route { return m.Add(m.BuiltinFeatures()...) }
+	w.routes = func(m *machine) []api.Route {
+		host := m.Host()
+		features := []feature.Feature{
+			logship.New(host), netpolicy.New(host), diff.New(host), disklook.New(host), sitecheck.New(host),
+			writtenfiles.New(host), localsource.New(host), teams.New(host, diskspace.VolumeSizes(host)),
+		}
+		m.Add(features...)
+		var routes []api.Route
+		for _, f := range features {
+			routes = append(routes, f.Routes...)
+		}
+		return routes
+	}
 	a, b, c = w.three()
 	hearEachOther(a, b, c)
 	w.hub.push("apps", revision{id: "c1", stacks: "shop\n  web web:1 node=" + b.id() + "\nblog\n  www www:1 node=" + a.id()})
@@ -39,7 +59,7 @@ func deployPinned(w *world) (a, b, c *machine) {
 func uncheckedOn(t *testing.T, m *machine, stack string) (stacks []string, took time.Duration) {
 	t.Helper()
 	began := time.Now()
-	all, err := m.Drift(t.Context(), stack)
+	all, err := m.live.Drift(t.Context(), stack)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -111,7 +131,7 @@ func differencesOn(t *testing.T, m *machine) (out []string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	server := api.NewServer(api.Config{Backend: m.Node, Live: m.Node, Routes: diff.New(m.Host()).Routes})
+	server := api.NewServer(api.Config{Backend: m.Node, Live: m.live, Routes: diff.New(m.Host()).Routes})
 	ctx, cancel := context.WithCancel(t.Context())
 	var group sync.WaitGroup
 	defer group.Wait()

@@ -344,9 +344,9 @@ func (m *machine) start() {
 		Node: id, Cluster: cl.ID, Runtime: idle{}, Inspector: noStats{}, Images: m.images, Network: unwired{blocked: m.w.noWorkers}, Logger: m.w.log,
 		DataRoot: record.DataRoot, RunDir: m.run, LogDir: filepath.Join(m.dir, "logs"), CgroupParent: "/test", Domain: "test",
 	})
-	served := api.Config{Version: "1.0.0", Node: id, Backend: m.Node, Live: m.Node, Planner: m.Node, Peers: m.Node, Now: m.clock, Log: m.w.log}
+	served := m.API()
 	if m.w.routes != nil {
-		served.Routes = m.w.routes(m)
+		served.Routes = append(served.Routes, m.w.routes(m)...)
 	}
 	server := api.NewServer(served)
 	m.ServeBy(server.Serve)

@@ -147,7 +147,7 @@ func TestAllNodesLogIn(t *testing.T) {
 			for registry, want := range map[string]string{
 				"r.example:5000": `{"auths":{"r.example:5000":{"username":"robot","password":"pass"}}}`, "docker.io": `{"auths":{"docker.io":{"identitytoken":"token"}}}`, "r.example": "",
 			} {
-				if got, err := m.Login(registry); err != nil || string(got) != want {
+				if got, err := m.secrets.Login(registry); err != nil || string(got) != want {
 					t.Errorf("%s logs in to %s with %s, %v; want %s", m.name, registry, got, err, want)
 				}
 			}
@@ -156,7 +156,7 @@ func TestAllNodesLogIn(t *testing.T) {
 			t.Errorf("listed: %+v", list)
 		}
 		a.do(api.Operation{Kind: api.OpRegistryLogout, Secret: &api.SecretValue{Name: "docker.io"}})
-		if got, err := a.Login("docker.io"); got != nil || err != nil {
+		if got, err := a.secrets.Login("docker.io"); got != nil || err != nil {
 			t.Errorf("after the logout: %s, %v", got, err)
 		}
 		_, err := a.Operate(t.Context(), api.Operation{Kind: api.OpRegistryLogout, ID: "again", Secret: &api.SecretValue{Name: "docker.oi"}})

@@ -326,7 +326,7 @@ func TestStrangerOnANetwork(t *testing.T) {
 		t.Fatal(err)
 	}
 	for stack, want := range map[string]int{"": 1, "shop": 1, "blog": 0} {
-		got, err := a.Drift(t.Context(), stack)
+		got, err := a.live.Drift(t.Context(), stack)
 		if err != nil || len(got) != want {
 			t.Errorf("drift of %q: %+v, %v", stack, got, err)
 		}

@@ -60,7 +60,7 @@ func TestNodeThatSaysNothing(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), soon)
 	defer cancel()
-	if err := far.Keep(ctx, digests); err != nil {
+	if err := far.files.Keep(ctx, digests); err != nil {
 		t.Errorf("the files did not come from the other server: %v", err)
 	}
 	if missing := far.cfg.Blobs.Missing(digests); len(missing) > 0 {

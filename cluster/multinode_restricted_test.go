@@ -89,7 +89,7 @@ func TestRestrictedWorkerGetsOnlyWhatItsTasksUse(t *testing.T) {
 			a.do(api.Operation{Kind: api.OpRegistryLogin, Secret: &api.SecretValue{Name: registry, Value: []byte("p")}})
 		}
 		spec, digests := contentSpec(t, a.cfg.Blobs)
-		if err := edge.Keep(t.Context(), digests); api.KindOf(err) != api.Denied {
+		if err := edge.files.Keep(t.Context(), digests); api.KindOf(err) != api.Denied {
 			t.Errorf("files without a task: got %v, want a denial", err)
 		}
 		spec.Service.Containers[0].Image = "used.example/web:1"
@@ -103,13 +103,13 @@ func TestRestrictedWorkerGetsOnlyWhatItsTasksUse(t *testing.T) {
 		}
 		a.put(state.Set("s", spec), state.Set(task.ID, task))
 		edge.until("it can open its registry's login", func(*state.View) bool {
-			login, _ := edge.Login("used.example")
+			login, _ := edge.secrets.Login("used.example")
 			return login != nil
 		})
-		if _, err := edge.Login("other.example"); err == nil {
+		if _, err := edge.secrets.Login("other.example"); err == nil {
 			t.Error("it can open the login of another registry")
 		}
-		if err := edge.Keep(t.Context(), digests); err != nil {
+		if err := edge.files.Keep(t.Context(), digests); err != nil {
 			t.Errorf("files of its task: %v", err)
 		}
 		edge.images.mu.Lock()

@@ -16,7 +16,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -29,12 +28,12 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control/vault"
 	"github.com/gitopsd/gitopsd/cluster/data/workflow"
 	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
+	"github.com/gitopsd/gitopsd/cluster/deploy/deployops"
 	"github.com/gitopsd/gitopsd/cluster/deploy/measure"
 	"github.com/gitopsd/gitopsd/cluster/keeper/lease"
 	"github.com/gitopsd/gitopsd/cluster/member/membership"
 	"github.com/gitopsd/gitopsd/cluster/member/recovery"
 	"github.com/gitopsd/gitopsd/cluster/observe/logs"
-	"github.com/gitopsd/gitopsd/cluster/secrets/values"
 	"github.com/gitopsd/gitopsd/cluster/store"
 	"github.com/gitopsd/gitopsd/cluster/store/blob"
 	"github.com/gitopsd/gitopsd/cluster/store/seal"
@@ -91,7 +90,8 @@ type Node struct {
 	images   *transfer.Images
 	reviewer *admission.Reviewer
 	meter    *measure.Meter
-	logs     *logs.Reader
+	planner  deployops.Planner
+	live     *liveParts
 	recovery *recovery.Service
 	features []feature.Feature
 
@@ -100,18 +100,6 @@ type Node struct {
 
 	unreadable unreadableRecords
 }
-
-// The API and the features find these by type assertions.
-var (
-	_ api.Backups           = (*Node)(nil)
-	_ api.ConditionReporter = (*Node)(nil)
-	_ api.Fresh             = (*Node)(nil)
-	_ api.LocalNode         = (*Node)(nil)
-	_ api.MetricReporter    = (*Node)(nil)
-	_ api.NodeAuthorizer    = (*Node)(nil)
-	_ api.NoticeReporter    = (*Node)(nil)
-	_ values.VariableTester = (*Node)(nil)
-)
 
 // New returns a node and its worker, whose connections to the cluster it fills in. Nothing runs
 // until [Node.Run].
@@ -171,7 +159,9 @@ func New(cfg Config, w worker.Config) *Node {
 	n.meter = measure.New(s, measure.Config{
 		OpenSecret: n.secrets.Open, ID: cfg.ID, Peers: n.peers, Worker: n.worker, Exec: n.Exec, Logger: n.log,
 	})
-	n.logs = logs.New(s, logs.Config{ID: cfg.ID, Peers: n.peers, Local: n.worker})
+	n.planner = deployops.Planner{Reviewer: n.reviewer, Peers: n.peers, Fresh: n}
+	n.live = &liveParts{Node: n, Meter: n.meter}
+	n.live.Reader = logs.New(s, logs.Config{ID: cfg.ID, Peers: n.peers, Local: n.worker})
 	n.recovery = recovery.New(s, recovery.Config{
 		ID:         cfg.ID,
 		Version:    cfg.Version,
@@ -186,13 +176,8 @@ func New(cfg Config, w worker.Config) *Node {
 		Logger:     n.log,
 	})
 	n.member.ServeReplica = n.recovery.ServeReplica
+	n.addCommands()
 	return n
-}
-
-// ServeBy sets the function that serves the API on the cluster port, normally [api.Server.Serve].
-// It must be called before Run if the node has a [Member].
-func (n *Node) ServeBy(serve func(context.Context, net.Listener, func(net.Conn) api.Caller) error) {
-	n.member.ServeAPI = serve
 }
 
 // Run runs the agent until ctx ends or an essential part fails, and waits for all parts to exit.

@@ -18,7 +18,7 @@ import (
 
 func (r *rig) printPolicyPlan(src policy.Source) string {
 	r.t.Helper()
-	p, err := r.PlanBundle(r.t.Context(), &manifest.Bundle{Source: "rules", Policy: manifest.Canonical(src)})
+	p, err := r.planner.PlanBundle(r.t.Context(), &manifest.Bundle{Source: "rules", Policy: manifest.Canonical(src)})
 	if err != nil {
 		r.t.Fatal(err)
 	}
@@ -151,7 +151,7 @@ func TestOnlyALooserPolicyWithoutContentCountsAsEmptied(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			p, err := r.PlanBundle(t.Context(), &manifest.Bundle{Source: "rules", Policy: policy.EncodeProposal(src, load(after))})
+			p, err := r.planner.PlanBundle(t.Context(), &manifest.Bundle{Source: "rules", Policy: policy.EncodeProposal(src, load(after))})
 			if err != nil || p.Summary.Waiting != waits {
 				t.Errorf("from %q to %q: got %d waits and %v", before, after, p.Summary.Waiting, err)
 			}

@@ -80,7 +80,7 @@ func TestPlanGate(t *testing.T) {
 	if _, err := r.Operate(t.Context(), op); err != nil {
 		t.Errorf("a restart of another stack: %v", err)
 	}
-	p, err := r.PlanRevision(t.Context(), "fleet", "")
+	p, err := r.planner.PlanRevision(t.Context(), "fleet", "")
 	if err != nil || !strings.Contains(fmt.Sprint(p.Steps), "block") || !strings.Contains(fmt.Sprint(p.Findings), "custom/fridays") {
 		t.Errorf("the plan does not show the denial: %v %v", p, err)
 	}
@@ -287,10 +287,10 @@ func TestPolicySource(t *testing.T) {
 		}
 	}
 	r.push("rules", revision{id: "p4", policy: broken})
-	if p, err := r.PlanRevision(t.Context(), "rules", ""); err != nil || !p.Denied() {
+	if p, err := r.planner.PlanRevision(t.Context(), "rules", ""); err != nil || !p.Denied() {
 		t.Errorf("a plan of a broken policy: %+v, %v", p, err)
 	}
-	p, err := r.PlanBundle(t.Context(), &manifest.Bundle{Source: "rules", Policy: []byte("{}")})
+	p, err := r.planner.PlanBundle(t.Context(), &manifest.Bundle{Source: "rules", Policy: []byte("{}")})
 	if err != nil || p.Denied() || !strings.Contains(report.Verdict(p), "0 would be blocked, 3 released.") {
 		t.Errorf("a plan of a policy that releases three stacks: %+v, %v", p, err)
 	}
@@ -339,7 +339,7 @@ func TestPlanOfPolicyChecksRulesAndLimits(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		p, err := r.PlanBundle(t.Context(), &manifest.Bundle{Source: "rules", Policy: policy.EncodeProposal(src, files)})
+		p, err := r.planner.PlanBundle(t.Context(), &manifest.Bundle{Source: "rules", Policy: policy.EncodeProposal(src, files)})
 		got := fmt.Sprint(report.Headline(p), p.Problems)
 		if err != nil || p.Denied() != c.isDenied || !strings.Contains(got, c.want) {
 			t.Errorf("%s: got %q and %v, want %q", c.name, got, err, c.want)

@@ -121,7 +121,7 @@ func (o *outage) expectAdoption(t *testing.T) {
 		t.Errorf("the worker's tasks changed from %v; now %v", o.tasks, control.Keys(o.worker.View().Tasks))
 	}
 	for _, m := range []*machine{o.restored, o.worker} {
-		if login, err := m.Login("docker.io"); !bytes.Contains(login, []byte("new")) {
+		if login, err := m.secrets.Login("docker.io"); !bytes.Contains(login, []byte("new")) {
 			t.Errorf("%s lacks the login that was set after the backup: %v", m.name, err)
 		}
 	}

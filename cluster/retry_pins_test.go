@@ -18,7 +18,7 @@ func (r *rig) client() *api.Client {
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	server := api.NewServer(api.Config{Backend: r.Node, Live: r.Node})
+	server := api.NewServer(api.Config{Backend: r.Node, Live: r.live})
 	var group sync.WaitGroup
 	r.t.Cleanup(group.Wait)
 	group.Go(func() {

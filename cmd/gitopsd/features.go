@@ -4,23 +4,29 @@ import (
 	"cmp"
 	"context"
 	"path/filepath"
-	"slices"
 
 	"github.com/gitopsd/gitopsd/cluster"
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/cluster/data/datasafety"
+	"github.com/gitopsd/gitopsd/cluster/data/disklook"
 	"github.com/gitopsd/gitopsd/cluster/data/standby"
 	"github.com/gitopsd/gitopsd/cluster/data/volumeops"
+	"github.com/gitopsd/gitopsd/cluster/data/writtenfiles"
 	"github.com/gitopsd/gitopsd/cluster/deploy/builder"
+	"github.com/gitopsd/gitopsd/cluster/deploy/diff"
+	"github.com/gitopsd/gitopsd/cluster/deploy/localsource"
 	"github.com/gitopsd/gitopsd/cluster/deploy/pullrequest"
+	"github.com/gitopsd/gitopsd/cluster/deploy/sitecheck"
 	"github.com/gitopsd/gitopsd/cluster/deploy/writeback"
 	"github.com/gitopsd/gitopsd/cluster/network/floating"
 	"github.com/gitopsd/gitopsd/cluster/observe/diskspace"
+	"github.com/gitopsd/gitopsd/cluster/observe/logship"
 	"github.com/gitopsd/gitopsd/cluster/observe/monitor"
 	"github.com/gitopsd/gitopsd/cluster/observe/notify"
 	"github.com/gitopsd/gitopsd/cluster/observe/selfcheck"
+	"github.com/gitopsd/gitopsd/cluster/observe/teams"
 	"github.com/gitopsd/gitopsd/cluster/observe/usage"
 	taskidentity "github.com/gitopsd/gitopsd/cluster/secrets/identity"
 	"github.com/gitopsd/gitopsd/cluster/secrets/stores"
@@ -32,14 +38,14 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/tasks/taskops"
 	"github.com/gitopsd/gitopsd/cluster/traffic/address"
 	"github.com/gitopsd/gitopsd/cluster/traffic/hook"
+	"github.com/gitopsd/gitopsd/cluster/traffic/netpolicy"
 	"github.com/gitopsd/gitopsd/cluster/traffic/routing"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
 const letsEncrypt = "https://acme-v02.api.letsencrypt.org/directory"
 
-// features returns the optional parts of the agent. Each is idle until it is used. A feature that needs no flag and no
-// adapter belongs in [cluster.Node.BuiltinFeatures], where its package can be internal.
+// features returns the optional parts of the agent. Each is idle until it is used.
 func (d *daemon) features(node *cluster.Node) []feature.Feature {
 	o, host, dirs, sockets := d.opts, node.Host(), d.workerConfig(), d.opts.socketKeeper(d.log)
 	inData := func(name string) string { return filepath.Join(o.dataDir, name) }
@@ -53,7 +59,7 @@ func (d *daemon) features(node *cluster.Node) []feature.Feature {
 	build := o.buildPaths()
 	build.Images, build.Network = d.runtime, d.nets
 
-	return slices.Concat([]feature.Feature{
+	return []feature.Feature{
 		dockerapi.New(host, dockerapi.Config{
 			HostSocket: filepath.Join(o.runDir, "docker.sock"),
 			Dir:        sockets.Input,
@@ -80,7 +86,7 @@ func (d *daemon) features(node *cluster.Node) []feature.Feature {
 		monitor.New(host, metricsAddress),
 		selfcheck.New(host, selfcheck.Config{
 			Dirs: []string{o.dataDir, inData("log"), inData("logs"), dirs.DataRoot}, LogFault: d.config.Store.Fault,
-			ListenFault: func() error { return cmp.Or(node.ListenFault(), d.listenFault()) },
+			ListenFault: func() error { return cmp.Or(node.Member().ListenFault(), d.listenFault()) },
 		}),
 		diskspace.New(host, diskspace.Config{
 			Store: d.runtime, History: o.imageHistory, DataDir: o.dataDir, DataRoot: dirs.DataRoot, LogDir: dirs.LogDir,
@@ -96,10 +102,17 @@ func (d *daemon) features(node *cluster.Node) []feature.Feature {
 		processwatch.New(host, processwatch.Config{CgroupParent: dirs.CgroupParent, ExecOrigin: d.runtime.ExecOrigin}),
 		datasafety.New(host),
 		datasafety.NewIdentities(host, dirs.DataRoot),
-	}, node.BuiltinFeatures(), []feature.Feature{
+		logship.New(host),
+		netpolicy.New(host),
+		diff.New(host),
+		disklook.New(host),
+		sitecheck.New(host),
+		writtenfiles.New(host),
+		localsource.New(host),
+		teams.New(host, diskspace.VolumeSizes(host)),
 		builder.New(host, build),
 		{Controllers: []control.Controller{datasafety.FoundVolumes(host.ID, dirs.DataRoot)}},
-	})
+	}
 }
 
 func (o *options) floatingAddresses() *floating.Machine { return floating.New(o.instance, o.runDir) }

@@ -161,22 +161,14 @@ func (d *daemon) wire() (*cluster.Node, *api.Server) {
 	d.webhook.SetReviews(d.reviews)
 	d.ingressUI.daemon = d
 	node := cluster.New(d.config, d.workerConfig())
-	server := api.NewServer(api.Config{
-		Socket:   d.opts.socket,
-		Version:  d.config.Version,
-		Node:     d.config.ID,
-		Backend:  node,
-		Live:     node,
-		Planner:  node,
-		Peers:    node,
-		Rendered: d.reviews.Rendered,
-		Log:      d.log,
-		Routes:   node.Add(d.features(node)...),
-	})
+	node.Add(d.features(node)...)
+	served := node.API()
+	served.Socket, served.Rendered = d.opts.socket, d.reviews.Rendered
+	server := api.NewServer(served)
 	d.server = server
 	node.ServeBy(server.Serve)
-	d.runtime.UseLogins(node.Login)
-	d.runtime.UseScopedLogins(node.ScopedLogin)
+	d.runtime.UseLogins(node.Host().Secrets.Login)
+	d.runtime.UseScopedLogins(node.Host().Secrets.ScopedLogin)
 	d.webhook.SetNode(node, func() bool { _, leads := d.config.Store.Leading(); return leads })
 	return node, server
 }

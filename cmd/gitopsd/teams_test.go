@@ -91,7 +91,9 @@ func TestNoRouteGivesATeamAnotherTeamsName(t *testing.T) {
 				collision.stack + "/compose.yaml": "services: {web: {image: web:2, " + collision.file + "\n",
 				"yysibling/compose.yaml":          "services: {web: {image: web:2, volumes: [/data], environment: {A: $UNSET}}}\n",
 			}})
-			server := api.NewServer(api.Config{Backend: node, Live: node, Planner: node, Node: "n1", Routes: routes})
+			served := node.API()
+			served.Routes, served.Peers = append(served.Routes, routes...), nil
+			server := api.NewServer(served)
 			sourceToken := teamClient(t, node, server, api.AccessSpec{Name: "source", Sources: []string{"shop"}})
 			stackToken := teamClient(t, node, server, api.AccessSpec{Name: "stack", Stacks: []string{"shop"}})
 			ofSource, ofStack := sourceToken.askEverything(), stackToken.askEverything() // the commit is only planned
@@ -138,7 +140,7 @@ func TestTeamSeesTheNameOfItsReturningStack(t *testing.T) {
 	}
 	own.Git("branch", "next", repo.Main)
 	own.Apply(repo.Change{Branch: "next", Files: repo.Files{"blog/compose.yaml": publisher}})
-	server := api.NewServer(api.Config{Backend: node, Live: node, Planner: node, Node: "n1"})
+	server := api.NewServer(api.Config{Backend: node, Live: node.Host().Live, Planner: node.Host().Planner, Node: "n1"})
 	token := teamClient(t, node, server, api.AccessSpec{Name: "source", Sources: []string{"shop"}})
 	plan := token.ask(http.MethodPost, "/v1/plan/revision", map[string]string{"source": "shop", "ref": "next"})
 	if !strings.Contains(plan, "blog/web takes 8091/tcp from another stack") {

@@ -88,7 +88,7 @@ func (n *node) expect(q api.LogQuery, want string) {
 	defer cancel()
 	var got []string
 	q.Stack = "shop"
-	err := New(n, Config{ID: "n1", Local: n}).Read(ctx, q, func(l api.LogLine) error {
+	err := New(n, Config{ID: "n1", Local: n}).Logs(ctx, q, func(l api.LogLine) error {
 		got = append(got, string(l.Text))
 		return nil
 	})

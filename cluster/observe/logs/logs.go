@@ -44,9 +44,9 @@ type Reader struct {
 // New returns the log reader of a node.
 func New(s control.State, cfg Config) *Reader { return &Reader{State: s, cfg: cfg} }
 
-// Read calls line for each matching line, in time order unless the query follows. With Previous it
+// Logs calls line for each matching line, in time order unless the query follows. With Previous it
 // reads each slot's previous attempt, or else its previous task.
-func (rd *Reader) Read(ctx context.Context, q api.LogQuery, line func(api.LogLine) error) error {
+func (rd *Reader) Logs(ctx context.Context, q api.LogQuery, line func(api.LogLine) error) error {
 	v := rd.View()
 	_, exists := v.Tasks.Get(q.Task)
 	q.Follow = q.Follow && !q.Failure && !q.Masked && q.Until.IsZero()

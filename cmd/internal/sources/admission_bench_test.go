@@ -57,7 +57,7 @@ func BenchmarkWidePlan(b *testing.B) {
 		}
 		f.repo.Apply(repo.Change{Replace: true, Files: files})
 		began := time.Now()
-		plan, err := f.node.PlanRevision(b.Context(), "fleet", repo.Main)
+		plan, err := f.node.Host().Planner.PlanRevision(b.Context(), "fleet", repo.Main)
 		took := time.Since(began)
 		if err != nil || plan.Denied() || plan.Summary.Remove != 25*6+25 {
 			b.Fatalf("the plan has %+v: %v", plan.Summary, err)

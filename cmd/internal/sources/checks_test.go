@@ -222,7 +222,7 @@ func TestSettingsOfChecks(t *testing.T) {
 		if res, err := c.change("wait-for", c.source); err != nil || !strings.Contains(res.Message, want) {
 			t.Errorf("source set: got %+v, %v, want %q", res, err, want)
 		}
-		report, err := c.node.TestSource(t.Context(), api.SourceSpec{Name: "apps"})
+		report, err := c.node.Host().Planner.TestSource(t.Context(), api.SourceSpec{Name: "apps"})
 		if err != nil || report.OK() != (status == 0) || !strings.Contains(fmt.Sprint(report), want) {
 			t.Errorf("source test: got %+v, %v, want %q", report, err, want)
 		}
@@ -310,7 +310,7 @@ func TestTagRange(t *testing.T) {
 	}
 	c.results.Store(other, "success")
 	c.expectSync("", other)
-	if plan, err := c.node.PlanRevision(t.Context(), "apps", older); err != nil || plan.Revision.Ref != "v1.9.0" {
+	if plan, err := c.node.Host().Planner.PlanRevision(t.Context(), "apps", older); err != nil || plan.Revision.Ref != "v1.9.0" {
 		t.Errorf("the plan of an earlier commit: %+v, %v", plan, err)
 	}
 

@@ -165,7 +165,7 @@ func TestSourceTestChecksThatUpdatesCanBePushed(t *testing.T) {
 	f.CannotPush = true
 	f.Unlock()
 	for _, wantOK := range []bool{true, false} {
-		report, err := f.node.TestSource(t.Context(), f.source)
+		report, err := f.node.Host().Planner.TestSource(t.Context(), f.source)
 		if err != nil || report.OK() != wantOK || !strings.Contains(fmt.Sprint(report), "image updates") {
 			t.Errorf("got %+v, %v", report, err)
 		}

@@ -82,7 +82,7 @@ func TestOnlyANewHeadSpeedsUpPolls(t *testing.T) {
 	if f.expect(p, "success", "43s"); !takeActivity() {
 		t.Error("a new head does not count as activity")
 	}
-	_, err := f.node.PlanRevision(t.Context(), "apps", "change")
+	_, err := f.node.Host().Planner.PlanRevision(t.Context(), "apps", "change")
 	if f.check(err); !takeActivity() {
 		t.Error("a user's plan does not count as activity")
 	}

@@ -210,7 +210,7 @@ func forEachForge(t *testing.T, test func(*forgeTest)) {
 
 func TestReviewFromLabelToDeployment(t *testing.T) {
 	forEachForge(t, func(f *forgeTest) {
-		if report, err := f.node.TestSource(f.t.Context(), f.source); err != nil || !report.OK() {
+		if report, err := f.node.Host().Planner.TestSource(f.t.Context(), f.source); err != nil || !report.OK() {
 			f.t.Errorf("source test: %+v, %v", report, err)
 		}
 		p := f.propose(forge.Visitor, "topic", idleStack("shop", "privileged: true"))

@@ -13,7 +13,7 @@ import (
 
 // getPlan requests the plan of a pull request as a viewer who is limited to a scope.
 func (f *forgeTest) getPlan(query string, scope ...string) (status int, body string) {
-	server := api.NewServer(api.Config{Backend: f.node, Live: f.node, Routes: f.routes})
+	server := api.NewServer(api.Config{Backend: f.node, Live: f.node.Host().Live, Routes: f.routes})
 	answer := httptest.NewRecorder()
 	request := httptest.NewRequestWithContext(f.t.Context(), http.MethodGet, "/v1/pull-requests/plan?"+query, nil)
 	server.HandlerFor(api.Caller{Name: "viewer", Role: api.RoleViewer, Stacks: scope}).ServeHTTP(answer, request)

@@ -11,7 +11,7 @@ import (
 // BenchmarkStatus measures how long a node takes to derive the status of 1,000 stacks, with concerns and verdicts.
 func BenchmarkStatus(b *testing.B) {
 	f := newFleet(b, 1000, fleetStack)
-	reader := api.NewReader(f.node, f.node, api.Caller{Role: api.RoleViewer})
+	reader := api.NewReader(f.node, f.node.Host().Live, api.Caller{Role: api.RoleViewer})
 	for b.Loop() {
 		began := time.Now()
 		st, err := reader.Status("")
