@@ -5,6 +5,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/cluster/deploy/measure"
 	"github.com/gitopsd/gitopsd/cluster/member/membership"
+	"github.com/gitopsd/gitopsd/cluster/traffic/netpolicy"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -29,6 +30,7 @@ func (n *Node) addCommands() {
 		n.policyFeature(),
 		n.pollFeature(),
 		feature.Feature{Operations: []feature.Operation{feature.On(api.LeadNode, n.leadNode)}},
+		netpolicy.Commands(),
 	)
 }
 

@@ -56,9 +56,6 @@ var handlers = map[api.OperationKind]handler{
 	api.OpAbort:   inLoop((*leader).controlRollout),
 	api.OpRetry:   inLoop((*leader).retry),
 
-	api.OpNetworkEnable:  inLoop((*leader).setBalancing),
-	api.OpNetworkDisable: inLoop((*leader).setBalancing),
-
 	api.OpSecretSet:      (*Node).setSecret,
 	api.OpSecretRevert:   (*Node).revertSecret,
 	api.OpSecretRemove:   inLoop((*leader).removeSecret),

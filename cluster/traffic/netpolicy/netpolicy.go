@@ -1,5 +1,7 @@
 // Package netpolicy explains network policy. It evaluates the deployed rules from the replicated
 // state and sends no packet. Package network enforces the same rules.
+//
+// It also has the commands that turn load balancing on and off.
 package netpolicy
 
 import (
