@@ -3,6 +3,7 @@ package cluster
 import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
+	"github.com/gitopsd/gitopsd/cluster/data/datasafety"
 	"github.com/gitopsd/gitopsd/cluster/deploy/measure"
 	"github.com/gitopsd/gitopsd/cluster/member/membership"
 	"github.com/gitopsd/gitopsd/cluster/traffic/netpolicy"
@@ -26,11 +27,13 @@ func (n *Node) Member() *membership.Manager { return n.member }
 
 // addCommands adds the features that no node can do without. They handle all of [api.OperationKinds].
 func (n *Node) addCommands() {
+	host := n.Host()
 	n.Add(
 		n.policyFeature(),
 		n.pollFeature(),
 		feature.Feature{Operations: []feature.Operation{feature.On(api.LeadNode, n.leadNode)}},
 		netpolicy.Commands(),
+		datasafety.Commands(host),
 	)
 }
 

@@ -62,8 +62,6 @@ var handlers = map[api.OperationKind]handler{
 	api.OpRegistryLogin:  inLoop((*leader).registryLogin),
 	api.OpRegistryLogout: inLoop((*leader).registryLogout),
 
-	api.OpVolumeForget:    inLoop((*leader).releaseVolume),
-	api.OpVolumeRemove:    inLoop((*leader).releaseVolume),
 	api.OpNodeDrain:       inLoop((*leader).updateNode),
 	api.OpNodePause:       inLoop((*leader).updateNode),
 	api.OpNodeResume:      inLoop((*leader).updateNode),

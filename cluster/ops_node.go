@@ -2,20 +2,15 @@ package cluster
 
 import (
 	"context"
-	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
-	"github.com/gitopsd/gitopsd/cluster/disk/volumeid"
 	"github.com/gitopsd/gitopsd/cluster/member/recovery"
 	"github.com/gitopsd/gitopsd/cluster/store"
 	"github.com/gitopsd/gitopsd/reconcile/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/operate"
 	"github.com/gitopsd/gitopsd/reconcile/state"
-	"github.com/gitopsd/gitopsd/reconcile/volumes"
 )
 
 // updateNode changes the availability or labels of a node.
@@ -93,46 +88,4 @@ func (n *Node) leadNode(ctx context.Context, r feature.Request, _ struct{}) (api
 		return api.Result{}, api.Conflictf("%s did not become the leader: %v", node.Name, err)
 	}
 	return api.Result{}, store.ErrNotLeader
-}
-
-// releaseVolume forgets a volume, or has its node delete it.
-func (l *leader) releaseVolume(ctx context.Context, op api.Operation) (api.Result, error) {
-	v := l.View()
-	if err := api.CheckVolume(v, op); err != nil {
-		return api.Result{}, err
-	}
-	for _, f := range l.features {
-		if f.GuardVolume == nil {
-			continue
-		}
-		if err := f.GuardVolume(v, op); err != nil {
-			return api.Result{}, err
-		}
-	}
-	e, _ := v.Volumes.Get(op.Volume)
-	next := e.Value
-	op.Stack = next.Stack
-	node, _ := v.Nodes.Get(next.Node)
-	on := node.Value.Name
-	if on == "" {
-		on = next.Node
-	}
-	if op.Kind == api.OpVolumeForget {
-		message := fmt.Sprintf("forgot volume %s on %s; its data stays on disk", next.Name, on)
-		services, tasks := volumes.Users(v, op.Volume)
-		if len(services) > 0 {
-			message += fmt.Sprintf(", and the next task of %s may start with an empty volume on any node",
-				strings.Join(services, ", "))
-		}
-		if len(tasks) > 0 {
-			message += "; it is recorded again if a task keeps running on it"
-		}
-		return l.commit(ctx, op, message, append(volumeid.Clear(v, next), state.Delete[state.Volume](op.Volume, e.Version)))
-	}
-	message := fmt.Sprintf("%s is deleting volume %s and its data", on, next.Name)
-	if next.Removing != nil {
-		return api.Result{Index: v.Index, Message: message}, nil
-	}
-	next.Removing = &state.Reason{ID: control.ReasonByOperator, Message: "by " + op.Actor}
-	return l.commit(ctx, op, message, state.Item{state.Put(op.Volume, e.Version, next)})
 }
