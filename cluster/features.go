@@ -5,6 +5,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/cluster/data/datasafety"
 	"github.com/gitopsd/gitopsd/cluster/deploy/measure"
+	"github.com/gitopsd/gitopsd/cluster/member/memberops"
 	"github.com/gitopsd/gitopsd/cluster/member/membership"
 	"github.com/gitopsd/gitopsd/cluster/traffic/netpolicy"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -31,9 +32,11 @@ func (n *Node) addCommands() {
 	n.Add(
 		n.policyFeature(),
 		n.pollFeature(),
-		feature.Feature{Operations: []feature.Operation{feature.On(api.LeadNode, n.leadNode)}},
 		netpolicy.Commands(),
 		datasafety.Commands(host),
+		memberops.Commands(host, memberops.Config{
+			Member: n.member, Store: n.cfg.Store, Address: n.cfg.Record.Port, Resumer: resumerOf,
+		}),
 	)
 }
 

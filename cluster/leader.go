@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
 	"github.com/gitopsd/gitopsd/cluster/member/membership"
 	"github.com/gitopsd/gitopsd/cluster/member/recovery"
@@ -53,6 +54,8 @@ func newLeader(n *Node, term uint64) *leader {
 	l.restore = n.recovery.NewResumer(l, l.admission.ReloadAll)
 	return l
 }
+
+func resumerOf(l control.Leader) *recovery.Resumer { return l.(*leader).restore }
 
 // leadTerm runs the leader's controllers until the term ends.
 func (n *Node) leadTerm(ctx context.Context, term uint64) error {

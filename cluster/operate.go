@@ -11,7 +11,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
-	"github.com/gitopsd/gitopsd/cluster/member/membership"
+	"github.com/gitopsd/gitopsd/cluster/member/memberops"
 	"github.com/gitopsd/gitopsd/cluster/status/verdict"
 	"github.com/gitopsd/gitopsd/cluster/store"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -61,20 +61,6 @@ var handlers = map[api.OperationKind]handler{
 	api.OpSecretRemove:   inLoop((*leader).removeSecret),
 	api.OpRegistryLogin:  inLoop((*leader).registryLogin),
 	api.OpRegistryLogout: inLoop((*leader).registryLogout),
-
-	api.OpNodeDrain:       inLoop((*leader).updateNode),
-	api.OpNodePause:       inLoop((*leader).updateNode),
-	api.OpNodeResume:      inLoop((*leader).updateNode),
-	api.OpNodeLabel:       inLoop((*leader).updateNode),
-	api.OpNodeConfirmGone: inLoop((*leader).confirmGone),
-	api.OpNodeRemove:      membershipHandler((*membership.Leader).RemoveNode),
-
-	api.OpRestoreApprove: (*Node).approveRestore,
-	api.OpAccessCreate:   inLoop((*leader).changeAccess),
-	api.OpAccessRemove:   inLoop((*leader).changeAccess),
-	api.OpTokenCreate:    (*Node).createToken,
-	api.OpTokenRemove:    membershipHandler((*membership.Leader).RemoveToken),
-	api.OpRotate:         membershipHandler((*membership.Leader).Rotate),
 }
 
 // Operate executes a user's operation. It retries across a leader change; the request ID ensures
@@ -85,7 +71,7 @@ func (n *Node) Operate(ctx context.Context, op api.Operation) (api.Result, error
 	}
 	replacesCA := op.Kind == api.OpRotate && op.What == api.RotateAuthority && op.Force
 	if replacesCA && api.CallerOf(ctx).Node == "" {
-		return n.replaceCA(ctx, op)
+		return memberops.ReplaceCA(ctx, n.Host(), n.member, op, n.operateWithRetry)
 	}
 	if n.mayOperateLocally(ctx, op) {
 		return n.operateOnOwnStack(ctx, op)
@@ -151,7 +137,7 @@ func (n *Node) operateOnce(ctx context.Context, op api.Operation) (api.Result, e
 	if handle == nil {
 		return api.Result{}, api.Invalidf("unsupported operation %q; upgrade gitopsd on the leader", op.Kind)
 	}
-	if err := n.awaitRestore(ctx, op.Kind); err != nil {
+	if err := memberops.AwaitRestore(ctx, nodeState{n}, op.Kind); err != nil {
 		return api.Result{}, err
 	}
 	if err := n.checkUpgrade(op.Kind); err != nil {

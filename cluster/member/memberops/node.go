@@ -1,4 +1,4 @@
-package cluster
+package memberops
 
 import (
 	"context"
@@ -14,14 +14,14 @@ import (
 )
 
 // updateNode changes the availability or labels of a node.
-func (l *leader) updateNode(ctx context.Context, op api.Operation) (api.Result, error) {
-	v := l.View()
-	id, next, message, err := api.ChangeNode(v, op)
+func (c commands) updateNode(ctx context.Context, r feature.Request) (api.Result, error) {
+	v := c.View()
+	id, next, message, err := api.ChangeNode(v, r.Operation)
 	if err != nil {
 		return api.Result{}, err
 	}
-	change := feature.NodeChange{Operation: op, ID: id, Next: next, Message: message}
-	for _, f := range l.features {
+	change := feature.NodeChange{Operation: r.Operation, ID: id, Next: next, Message: message}
+	for _, f := range c.Features() {
 		if f.AmendNode == nil {
 			continue
 		}
@@ -30,19 +30,19 @@ func (l *leader) updateNode(ctx context.Context, op api.Operation) (api.Result, 
 		}
 	}
 	e, _ := v.Nodes.Get(id)
-	return l.commit(ctx, op, change.Message, append(change.Also, state.Put(id, e.Version, change.Next)))
+	return r.Commit(ctx, change.Message, append(change.Also, state.Put(id, e.Version, change.Next))...)
 }
 
 // confirmGone allows the held tasks of an unreachable node to be rescheduled.
-func (l *leader) confirmGone(ctx context.Context, op api.Operation) (api.Result, error) {
-	v := l.View()
-	id, err := api.FindGone(v, op.Node)
+func (c commands) confirmGone(ctx context.Context, r feature.Request) (api.Result, error) {
+	v := c.View()
+	id, err := api.FindGone(v, r.Node)
 	if err != nil {
 		return api.Result{}, err
 	}
 	// The name of a live node may mean the lost node that it replaced.
 	if e, _ := v.Nodes.Get(id); e.Value.Gone == nil {
-		if old, err := api.FindNode(v, op.Node+recovery.PredecessorSuffix); err == nil {
+		if old, err := api.FindNode(v, r.Node+recovery.PredecessorSuffix); err == nil {
 			id = old
 		}
 	}
@@ -53,25 +53,22 @@ func (l *leader) confirmGone(ctx context.Context, op api.Operation) (api.Result,
 	if len(item) == 0 {
 		return api.Result{Index: v.Index, Message: message}, nil
 	}
-	return l.commit(ctx, op, message, item)
+	return r.Commit(ctx, message, item...)
 }
-
-// leadFormat is the first log format whose servers know [api.LeadNode].
-const leadFormat = 14
 
 // leadNode transfers the leadership. The former leader then has the request retried, so that only the new leader reports
 // success.
-func (n *Node) leadNode(ctx context.Context, r feature.Request, _ struct{}) (api.Result, error) {
-	v := n.View()
+func (c commands) leadNode(ctx context.Context, r feature.Request, _ struct{}) (api.Result, error) {
+	v := c.View()
 	id, err := api.FindNode(v, r.Node)
 	if err != nil {
 		return api.Result{}, err
 	}
 	node := v.Nodes.Ref(id).Value
-	if id == n.cfg.ID {
+	if id == c.ID {
 		return r.Commit(ctx, node.Name+" is the leader")
 	}
-	servers, err := n.cfg.Store.Servers()
+	servers, err := c.Store.Servers()
 	if err != nil {
 		return api.Result{}, err
 	}
@@ -81,10 +78,8 @@ func (n *Node) leadNode(ctx context.Context, r feature.Request, _ struct{}) (api
 		return api.Result{}, api.Conflictf("%s is unreachable; see `gitopsctl node ls`", node.Name)
 	case at < 0:
 		return api.Result{}, api.Conflictf("%s has no vote, so it cannot lead; see VOTE in `gitopsctl node ls`", node.Name)
-	case node.Format < leadFormat:
-		return api.Result{}, api.Conflictf("%s runs an older gitopsd; upgrade it first", node.Name)
 	}
-	if err := n.cfg.Store.TransferLeadership(ctx, servers[at]); err != nil && !feature.IsUnavailable(err) {
+	if err := c.Store.TransferLeadership(ctx, servers[at]); err != nil && !feature.IsUnavailable(err) {
 		return api.Result{}, api.Conflictf("%s did not become the leader: %v", node.Name, err)
 	}
 	return api.Result{}, store.ErrNotLeader
