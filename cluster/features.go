@@ -7,6 +7,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/deploy/measure"
 	"github.com/gitopsd/gitopsd/cluster/member/memberops"
 	"github.com/gitopsd/gitopsd/cluster/member/membership"
+	"github.com/gitopsd/gitopsd/cluster/secrets/secretops"
 	"github.com/gitopsd/gitopsd/cluster/traffic/netpolicy"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -37,6 +38,7 @@ func (n *Node) addCommands() {
 		memberops.Commands(host, memberops.Config{
 			Member: n.member, Store: n.cfg.Store, Address: n.cfg.Record.Port, Resumer: resumerOf,
 		}),
+		secretops.Commands(host, pipelineOf),
 	)
 }
 

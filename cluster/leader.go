@@ -55,7 +55,9 @@ func newLeader(n *Node, term uint64) *leader {
 	return l
 }
 
-func resumerOf(l control.Leader) *recovery.Resumer { return l.(*leader).restore }
+// pipelineOf and resumerOf give the commands the parts of the term that their request belongs to.
+func pipelineOf(l control.Leader) *admission.Pipeline { return l.(*leader).admission }
+func resumerOf(l control.Leader) *recovery.Resumer    { return l.(*leader).restore }
 
 // leadTerm runs the leader's controllers until the term ends.
 func (n *Node) leadTerm(ctx context.Context, term uint64) error {

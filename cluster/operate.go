@@ -55,12 +55,6 @@ var handlers = map[api.OperationKind]handler{
 	api.OpPause:   inLoop((*leader).controlRollout),
 	api.OpAbort:   inLoop((*leader).controlRollout),
 	api.OpRetry:   inLoop((*leader).retry),
-
-	api.OpSecretSet:      (*Node).setSecret,
-	api.OpSecretRevert:   (*Node).revertSecret,
-	api.OpSecretRemove:   inLoop((*leader).removeSecret),
-	api.OpRegistryLogin:  inLoop((*leader).registryLogin),
-	api.OpRegistryLogout: inLoop((*leader).registryLogout),
 }
 
 // Operate executes a user's operation. It retries across a leader change; the request ID ensures

@@ -1,28 +1,29 @@
-package cluster
+package secretops
 
 import (
 	"context"
 	"slices"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/team"
 )
 
 // scopeSecret records the scope of a secret that is about to be set, and returns it. It runs in the decision loop and
 // before the value is stored, so that no stack outside the scope can be accepted in between.
-func (l *leader) scopeSecret(ctx context.Context, op api.Operation) (team.Scope, error) {
-	v, name := l.View(), op.Secret.Name
-	scope, err := api.ResolveScope(v, op.Scope)
+func (c commands) scopeSecret(ctx context.Context, r feature.Request) (team.Scope, error) {
+	v, name := c.View(), r.Secret.Name
+	scope, err := api.ResolveScope(v, r.Scope)
 	if err != nil {
 		return scope, err
 	}
 	old, isScoped := team.SecretScopes.Get(v, name)
 	isClusterWide := scope == team.Scope{}
 	switch {
-	case scope == old.Value, isClusterWide && !op.Rescope:
+	case scope == old.Value, isClusterWide && !r.Rescope:
 		return old.Value, nil
-	case isScoped && !op.Rescope:
+	case isScoped && !r.Rescope:
 		return scope, api.Conflictf("secret %s belongs to %s; choose another name, or replace it with --rescope",
 			name, old.Value)
 	}
@@ -37,7 +38,7 @@ func (l *leader) scopeSecret(ctx context.Context, op api.Operation) (team.Scope,
 	if isClusterWide {
 		change = team.SecretScopes.Delete(name, old.Version)
 	}
-	_, err = l.propose(ctx, state.Command{Term: l.term, Actor: op.Actor, Items: []state.Item{{change}}})
+	_, err = r.Leader.Propose(ctx, state.Command{Actor: r.Actor, Items: []state.Item{{change}}})
 	return scope, err
 }
 

@@ -1,10 +1,11 @@
-package cluster
+package secretops
 
 import (
 	"testing"
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -27,7 +28,7 @@ func TestSecretRevertsToTheValueThatServedLast(t *testing.T) {
 			release := state.Release{Stack: manifest.Stack{Secrets: []manifest.Secret{{Name: "key", Ref: ref}}}}
 			item = append(item, state.Set(ref, release), state.Set(key, state.Secret{Name: "key", Ref: ref, SetAt: time.Unix(int64(i+1), 0)}))
 		}
-		v, err := control.ViewWith(state.New().View(), item)
+		v, err := control.ViewWith(statetest.New().View(), item)
 		if err != nil {
 			t.Fatal(err)
 		}

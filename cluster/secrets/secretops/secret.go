@@ -1,4 +1,4 @@
-package cluster
+package secretops
 
 import (
 	"context"
@@ -18,66 +18,63 @@ import (
 )
 
 // setSecret stores a value and updates the stacks that use it.
-func (n *Node) setSecret(ctx context.Context, op api.Operation) (api.Result, error) {
-	name := op.Secret.Name
-	if e, ok := n.View().Secrets.Get(name); ok && e.Value.Stack != "" {
+func (c commands) setSecret(ctx context.Context, r feature.Request) (api.Result, error) {
+	name := r.Secret.Name
+	if e, ok := c.View().Secrets.Get(name); ok && e.Value.Stack != "" {
 		return api.Result{}, api.Conflictf("secret %s is defined by stack %s; change it in Git", name, e.Value.Stack)
 	}
-	if op.Canary && n.View().Format < state.ValuesFormat {
-		return api.Result{}, api.Conflictf("an older gitopsd in the cluster does not support --canary for a secret; upgrade all nodes")
-	}
-	ref, err := n.secrets.Ref(ctx, name, op.Secret.Value)
+	ref, err := c.Secrets.Ref(ctx, name, r.Secret.Value)
 	if err != nil {
 		return api.Result{}, err
 	}
 	var scope team.Scope
-	err = n.runInLeaderLoop(ctx, func(l *leader) (err error) { scope, err = l.scopeSecret(ctx, op); return err })
+	err = r.Leader.Do(ctx, func() (err error) { scope, err = c.scopeSecret(ctx, r); return err })
 	if err != nil {
 		return api.Result{}, err
 	}
 	message := "secret " + name + " is set" + forScope(scope)
-	if op.Kind == api.OpSecretRevert {
+	if r.Kind == api.OpSecretRevert {
 		message = "secret " + name + " has its previous value again"
 	}
-	event := feature.Write{Operation: op, Message: message}.AuditEvent(n.now().Wall)
+	event := feature.Write{Operation: r.Operation, Message: message}.AuditEvent(c.Now().Wall)
 	write := vault.Write{
 		Name:     name,
-		Value:    op.Secret.Value,
+		Value:    r.Secret.Value,
 		Ref:      ref,
-		Actor:    op.Actor,
-		Request:  "op/" + op.ID,
+		Actor:    r.Actor,
+		Request:  "op/" + r.ID,
 		Event:    &event,
-		IsCanary: op.Canary,
+		IsCanary: r.Canary,
 	}
-	if err := n.secrets.Put(ctx, write); err != nil {
+	if err := c.Secrets.Put(ctx, write); err != nil {
 		return api.Result{}, err
 	}
-	err = n.runInLeaderLoop(ctx, func(l *leader) error {
-		for _, src := range control.Keys(l.View().Sources) {
-			if err := l.admission.Reaccept(ctx, src); err != nil {
+	err = r.Leader.Do(ctx, func() error {
+		for _, src := range control.Keys(c.View().Sources) {
+			if err := c.pipeline(r.Leader).Reaccept(ctx, src); err != nil {
 				return err
 			}
 		}
-		message += describeKeptValues(l.View(), name)
+		message += describeKeptValues(c.View(), name)
 		return nil
 	})
-	return api.Result{Index: n.View().Index, Message: message}, err
+	return api.Result{Index: c.View().Index, Message: message}, err
 }
 
 // revertSecret sets a secret to the last other value that was deployed.
-func (n *Node) revertSecret(ctx context.Context, op api.Operation) (api.Result, error) {
-	name := op.Secret.Name
-	former, found := lastDeployedValue(n.View(), name)
+func (c commands) revertSecret(ctx context.Context, r feature.Request) (api.Result, error) {
+	name := r.Secret.Name
+	former, found := lastDeployedValue(c.View(), name)
 	if !found {
 		return api.Result{}, api.Conflictf("no earlier deployed value of secret %s is stored; run `gitopsctl secret set %[1]s`", name)
 	}
-	value, err := n.secrets.Open(former)
+	value, err := c.Secrets.Open(former)
 	if err != nil {
 		return api.Result{}, err
 	}
 	defer clear(value)
-	op.Secret = &api.SecretValue{Name: name, Value: value}
-	return n.setSecret(ctx, op)
+	r.Secret = &api.SecretValue{Name: name, Value: value}
+	return c.setSecret(ctx, r)
 }
 
 // lastDeployedValue returns the former value of a secret from the newest successful deployment that had one, or a later
@@ -152,11 +149,11 @@ func describeKeptValues(v *state.View, secret string) string {
 	return strings.Join(kept, "")
 }
 
-func (l *leader) removeSecret(ctx context.Context, op api.Operation) (api.Result, error) {
-	v := l.View()
-	e, ok := v.Secrets.Get(op.Secret.Name)
+func (c commands) removeSecret(ctx context.Context, r feature.Request) (api.Result, error) {
+	v := c.View()
+	e, ok := v.Secrets.Get(r.Secret.Name)
 	if !ok {
-		return api.Result{}, api.NotFoundf("secret", op.Secret.Name,
+		return api.Result{}, api.NotFoundf("secret", r.Secret.Name,
 			slices.DeleteFunc(control.Keys(v.Secrets), func(n string) bool {
 				return strings.HasPrefix(n, ".")
 			}))
@@ -167,59 +164,22 @@ func (l *leader) removeSecret(ctx context.Context, op api.Operation) (api.Result
 		}
 		rel, _ := v.Releases.Get(st.Value.Applied.Release)
 		for _, s := range rel.Value.Stack.Secrets {
-			if s.Name == op.Secret.Name {
+			if s.Name == r.Secret.Name {
 				return api.Result{}, api.Conflictf("stack %s uses secret %s; remove it from the stack first", name,
-					op.Secret.Name)
+					r.Secret.Name)
 			}
 		}
 	}
-	if service := vault.ServiceUsing(v, op.Secret.Name); service != "" {
+	if service := vault.ServiceUsing(v, r.Secret.Name); service != "" {
 		return api.Result{}, api.Conflictf(
-			"service %s uses secret %s or may roll back to it; wait for its rollout to finish", service, op.Secret.Name)
+			"service %s uses secret %s or may roll back to it; wait for its rollout to finish", service, r.Secret.Name)
 	}
-	item := state.Item{state.Delete[state.Secret](op.Secret.Name, e.Version)}
-	for key, former := range v.Secrets.Below(state.FormerSecret(op.Secret.Name, "")) {
+	item := state.Item{state.Delete[state.Secret](r.Secret.Name, e.Version)}
+	for key, former := range v.Secrets.Below(state.FormerSecret(r.Secret.Name, "")) {
 		item = append(item, state.Delete[state.Secret](key, former.Version))
 	}
-	if scope, ok := team.SecretScopes.Get(v, op.Secret.Name); ok {
-		item = append(item, team.SecretScopes.Delete(op.Secret.Name, scope.Version))
+	if scope, ok := team.SecretScopes.Get(v, r.Secret.Name); ok {
+		item = append(item, team.SecretScopes.Delete(r.Secret.Name, scope.Version))
 	}
-	return l.commit(ctx, op, "secret "+op.Secret.Name+" removed", item)
-}
-
-func (l *leader) registryLogin(ctx context.Context, op api.Operation) (api.Result, error) {
-	scope, err := api.ResolveScope(l.View(), op.Scope)
-	if err != nil {
-		return api.Result{}, err
-	}
-	sealed, err := l.secrets.SealLogin(op.Secret.Name, scope, op.User, op.Secret.Value)
-	if err != nil {
-		return api.Result{}, err
-	}
-	message := "saved the cluster login for " + op.Secret.Name
-	if op.User != "" {
-		message += " as " + op.User
-	}
-	e, _ := l.View().Secrets.Get(sealed.Name)
-	return l.commit(ctx, op, message+forScope(scope), state.Item{state.Put(sealed.Name, e.Version, sealed)})
-}
-
-func (l *leader) registryLogout(ctx context.Context, op api.Operation) (api.Result, error) {
-	v := l.View()
-	scope, err := api.ResolveScope(v, op.Scope)
-	if err != nil {
-		return api.Result{}, err
-	}
-	key := scope.Key(api.LoginPrefix + op.Secret.Name)
-	e, ok := v.Secrets.Get(key)
-	if !ok {
-		var have []string
-		for _, r := range api.Registries(v) {
-			have = append(have, r.Name+forScope(r.Scope))
-		}
-		return api.Result{}, api.NotFoundf("registry login", op.Secret.Name+forScope(scope), have)
-	}
-	return l.commit(ctx, op, "cluster login for "+op.Secret.Name+" removed"+forScope(scope), state.Item{
-		state.Delete[state.Secret](key, e.Version),
-	})
+	return r.Commit(ctx, "secret "+r.Secret.Name+" removed", item...)
 }
