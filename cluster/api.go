@@ -7,6 +7,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control/transfer"
 	"github.com/gitopsd/gitopsd/cluster/deploy/deployops"
+	"github.com/gitopsd/gitopsd/cluster/deploy/diff"
 	"github.com/gitopsd/gitopsd/cluster/deploy/measure"
 	"github.com/gitopsd/gitopsd/cluster/member/membership"
 	"github.com/gitopsd/gitopsd/cluster/observe/logs"
@@ -28,6 +29,7 @@ var (
 // liveParts implements [api.Live].
 type liveParts struct {
 	*Node
+	diff.Drifts
 	*logs.Reader
 	*measure.Meter
 }

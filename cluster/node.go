@@ -29,6 +29,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/data/workflow"
 	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
 	"github.com/gitopsd/gitopsd/cluster/deploy/deployops"
+	"github.com/gitopsd/gitopsd/cluster/deploy/diff"
 	"github.com/gitopsd/gitopsd/cluster/deploy/measure"
 	"github.com/gitopsd/gitopsd/cluster/keeper/lease"
 	"github.com/gitopsd/gitopsd/cluster/member/membership"
@@ -176,6 +177,7 @@ func New(cfg Config, w worker.Config) *Node {
 		Logger:     n.log,
 	})
 	n.member.ServeReplica = n.recovery.ServeReplica
+	n.live.Drifts = diff.Drifts{Host: n.Host()}
 	n.addCommands()
 	return n
 }

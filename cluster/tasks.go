@@ -4,9 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"maps"
 	"path/filepath"
-	"slices"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
@@ -17,85 +15,6 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
-
-// Drift compares the containers of one or all stacks with their applied revisions. It queries each node once, and all
-// at the same time. See [api.Live].
-func (n *Node) Drift(ctx context.Context, stack string) ([]api.TaskDrift, error) {
-	v := n.View()
-	if _, ok := v.Stacks.Get(stack); !ok && stack != "" {
-		return nil, api.NotFoundf("stack", stack, control.Keys(v.Stacks))
-	}
-	if api.CallerOf(ctx).Node != "" {
-		return n.localDrift(ctx, v, stack)
-	}
-	tasks := map[string][]state.Task{n.cfg.ID: nil} // by node
-	for _, e := range v.Tasks.All() {
-		if t := e.Value; t.Node != "" && (stack == "" || t.Stack == stack) {
-			tasks[t.Node] = append(tasks[t.Node], t)
-		}
-	}
-	var found []api.TaskDrift
-	ask := func(id string) ([]api.TaskDrift, error) { return n.queryDrift(ctx, v, id, stack) }
-	for _, a := range peer.Each(v, state.Keys(tasks), ask) {
-		if a.Err != nil {
-			a.Value = uncheckedTasks(v, tasks[a.ID], a.Err)
-		}
-		found = append(found, a.Value...)
-	}
-	return found, ctx.Err()
-}
-
-// queryDrift returns the drift on one node.
-func (n *Node) queryDrift(ctx context.Context, v *state.View, node, stack string) (out []api.TaskDrift, err error) {
-	if node == n.cfg.ID {
-		return n.localDrift(ctx, v, stack)
-	}
-	err = n.peers.Await(ctx, v, node, func(ctx context.Context, c *api.Client) (err error) {
-		out, err = c.Drift(ctx, stack)
-		return err
-	})
-	return out, err
-}
-
-// uncheckedTasks returns an entry for each task that may still run on a node that could not be checked.
-func uncheckedTasks(v *state.View, tasks []state.Task, cause error) (out []api.TaskDrift) {
-	drift := state.Drift{Kind: api.DriftUnchecked, Have: cause.Error()}
-	if errors.Is(cause, peer.ErrAbsent) {
-		drift.Want = api.WantReachable
-	}
-	for _, t := range tasks {
-		if report, _ := v.Reports.Get(t.ID); !report.Value.HasEnded() {
-			out = append(out, api.TaskDrift{Task: t.ID, Stack: t.Stack, Service: t.Service, Node: t.Node, Drift: []state.Drift{drift}})
-		}
-	}
-	return out
-}
-
-// localDrift returns the drift on this node.
-func (n *Node) localDrift(ctx context.Context, v *state.View, stack string) ([]api.TaskDrift, error) {
-	drifts, err := n.worker.Drift(ctx)
-	if err != nil {
-		return nil, err
-	}
-	out := n.fileDrift(v, stack)
-	for _, id := range slices.Sorted(maps.Keys(drifts)) {
-		d := api.TaskDrift{Task: id, Node: n.cfg.ID, Drift: drifts[id], Healed: true}
-		if t, ok := v.Tasks.Get(id); ok {
-			d.Stack, d.Service = t.Value.Stack, t.Value.Service
-			if st, ok := v.Stacks.Get(d.Stack); ok && st.Value.Applied != nil {
-				rel, _ := v.Releases.Get(st.Value.Applied.Release)
-				d.Healed = rel.Value.Stack.Drift != manifest.DriftReport
-			}
-		} else if net, ok := v.Networks.Get(id); ok {
-			d.Stack, d.Healed = net.Value.Stack, false
-		}
-		if stack != "" && d.Stack != stack {
-			continue
-		}
-		out = append(out, d)
-	}
-	return out, nil
-}
 
 // Exec runs a command in a task's container. See [api.Live].
 func (n *Node) Exec(ctx context.Context, req api.ExecRequest, streams api.ExecStreams) (int, error) {

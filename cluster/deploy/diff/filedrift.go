@@ -1,4 +1,4 @@
-package cluster
+package diff
 
 import (
 	"fmt"
@@ -9,23 +9,23 @@ import (
 )
 
 // fileDrift lists this node's running tasks of one or all stacks whose mounted repository files or secrets were edited.
-func (n *Node) fileDrift(v *state.View, stack string) (out []api.TaskDrift) {
+func (c Drifts) fileDrift(v *state.View, stack string) (out []api.TaskDrift) {
 	diffs := map[[2]string]string{} // by path and name, because tasks share files
 	for id, e := range v.Tasks.All() {
 		t := &e.Value
 		report, _ := v.Reports.Get(id)
-		if t.Node != n.cfg.ID || stack != "" && t.Stack != stack || t.Desired != state.DesiredRun || !report.Value.Running() {
+		if t.Node != c.ID || stack != "" && t.Stack != stack || t.Desired != state.DesiredRun || !report.Value.Running() {
 			continue
 		}
 		d := api.TaskDrift{Task: id, Stack: t.Stack, Service: t.Service, Node: t.Node}
-		for _, f := range n.worker.EditedSecrets(v, t) {
+		for _, f := range c.Worker.EditedSecrets(v, t) {
 			note := filediff.Note(f.Mount.Target, "an edited secret, which is not shown")
 			d.Drift = append(d.Drift, state.Drift{Kind: api.DriftFile, Path: f.Container + ".files", Have: note})
 		}
-		for _, f := range n.worker.MountedFiles(v, t) {
+		for _, f := range c.Worker.MountedFiles(v, t) {
 			key := [2]string{f.Path, f.Mount.Source}
 			if _, known := diffs[key]; !known {
-				edits, err := filediff.Edits(n.cfg.Blobs, f.Path, f.Mount)
+				edits, err := filediff.Edits(c.Blobs, f.Path, f.Mount)
 				if err != nil {
 					out = append(out, uncheckedTasks(v, []state.Task{*t}, fmt.Errorf("the mount at %s: %w", f.Mount.Target, err))...)
 					continue
