@@ -12,6 +12,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/member/membership"
 	"github.com/gitopsd/gitopsd/cluster/observe/logs"
 	"github.com/gitopsd/gitopsd/cluster/secrets/values"
+	"github.com/gitopsd/gitopsd/cluster/tasks/taskops"
 )
 
 // The API and the features find these by type assertions.
@@ -28,8 +29,8 @@ var (
 
 // liveParts implements [api.Live].
 type liveParts struct {
-	*Node
 	diff.Drifts
+	taskops.Containers
 	*logs.Reader
 	*measure.Meter
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/member/memberops"
 	"github.com/gitopsd/gitopsd/cluster/member/membership"
 	"github.com/gitopsd/gitopsd/cluster/secrets/secretops"
+	"github.com/gitopsd/gitopsd/cluster/tasks/taskops"
 	"github.com/gitopsd/gitopsd/cluster/traffic/netpolicy"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -15,7 +16,7 @@ import (
 // Host returns the node's services for features.
 func (n *Node) Host() feature.Host {
 	return feature.Host{
-		State: nodeState{n}, ID: n.cfg.ID, Backend: n, Fresh: n, Live: n.live, Planner: n.planner,
+		State: nodeState{n}, ID: n.cfg.ID, Backend: n, Fresh: n, Live: &n.live, Planner: n.planner,
 		Peers: n.peers, Secrets: n.secrets, Blobs: n.cfg.Blobs, Worker: n.worker, Logger: n.log,
 		PreviousResult: n.previousResult, Features: func() []feature.Feature { return n.features },
 	}
@@ -39,6 +40,7 @@ func (n *Node) addCommands() {
 			Member: n.member, Store: n.cfg.Store, Address: n.cfg.Record.Port, Resumer: resumerOf,
 		}),
 		secretops.Commands(host, pipelineOf),
+		taskops.Commands(n.reviewer),
 	)
 }
 

@@ -38,6 +38,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/store"
 	"github.com/gitopsd/gitopsd/cluster/store/blob"
 	"github.com/gitopsd/gitopsd/cluster/store/seal"
+	"github.com/gitopsd/gitopsd/cluster/tasks/taskops"
 	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
@@ -92,7 +93,7 @@ type Node struct {
 	reviewer *admission.Reviewer
 	meter    *measure.Meter
 	planner  deployops.Planner
-	live     *liveParts
+	live     liveParts
 	recovery *recovery.Service
 	features []feature.Feature
 
@@ -157,12 +158,15 @@ func New(cfg Config, w worker.Config) *Node {
 		LookAtHosts: n.lookAtHosts,
 	})
 	n.worker = n.newWorker(w)
-	n.meter = measure.New(s, measure.Config{
-		OpenSecret: n.secrets.Open, ID: cfg.ID, Peers: n.peers, Worker: n.worker, Exec: n.Exec, Logger: n.log,
-	})
 	n.planner = deployops.Planner{Reviewer: n.reviewer, Peers: n.peers, Fresh: n}
-	n.live = &liveParts{Node: n, Meter: n.meter}
-	n.live.Reader = logs.New(s, logs.Config{ID: cfg.ID, Peers: n.peers, Local: n.worker})
+	containers := taskops.Containers{Host: n.Host()}
+	n.meter = measure.New(s, measure.Config{
+		OpenSecret: n.secrets.Open, ID: cfg.ID, Peers: n.peers, Worker: n.worker, Exec: containers.Exec, Logger: n.log,
+	})
+	n.live = liveParts{
+		Drifts: diff.Drifts{Host: n.Host()}, Containers: containers, Meter: n.meter,
+		Reader: logs.New(s, logs.Config{ID: cfg.ID, Peers: n.peers, Local: n.worker}),
+	}
 	n.recovery = recovery.New(s, recovery.Config{
 		ID:         cfg.ID,
 		Version:    cfg.Version,
@@ -177,7 +181,6 @@ func New(cfg Config, w worker.Config) *Node {
 		Logger:     n.log,
 	})
 	n.member.ServeReplica = n.recovery.ServeReplica
-	n.live.Drifts = diff.Drifts{Host: n.Host()}
 	n.addCommands()
 	return n
 }

@@ -49,7 +49,6 @@ var handlers = map[api.OperationKind]handler{
 	api.OpJobRun:   inLoop((*leader).runJob),
 	api.OpRun:      (*Node).beginOneOff,
 	api.OpRunEnd:   (*Node).endOneOff,
-	api.OpExec:     (*Node).admitExec,
 
 	api.OpPromote: inLoop((*leader).controlRollout),
 	api.OpPause:   inLoop((*leader).controlRollout),

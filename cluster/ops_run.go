@@ -104,20 +104,6 @@ func (l *leader) createOneOff(
 	return res, err
 }
 
-// admitExec evaluates policy for the overrides of a session, and records it.
-func (n *Node) admitExec(ctx context.Context, op api.Operation) (api.Result, error) {
-	if op.Overrides != nil {
-		task, exists := n.View().Tasks.Get(op.Task)
-		if !exists {
-			return api.Result{}, api.Conflictf("task %s has ended", op.Task)
-		}
-		if err := n.reviewer.CheckOverrides(ctx, &task.Value, op.Overrides); err != nil {
-			return api.Result{}, err
-		}
-	}
-	return n.operateInLoop(ctx, op, (*leader).auditExec)
-}
-
 // endOneOff stops a one-off task, and waits a moment for its removal, so that the next command finds the data free.
 func (n *Node) endOneOff(ctx context.Context, op api.Operation) (api.Result, error) {
 	res, err := n.operateInLoop(ctx, op, func(l *leader, ctx context.Context, op api.Operation) (api.Result, error) {
@@ -158,26 +144,6 @@ func runOneOffCleanup(ctx context.Context, leader control.Leader) error {
 		case <-leader.Changed(v.Index):
 		case <-ctx.Done():
 			return nil
-		}
-	}
-}
-
-// awaitOneOff waits until the node of a one-off task knows it.
-func (n *Node) awaitOneOff(ctx context.Context, id string) error {
-	for {
-		v := n.View()
-		switch t, exists := v.Tasks.Get(id); {
-		case !exists:
-			return api.Conflictf("task %s was removed", id)
-		case !converge.IsOneOff(&t.Value):
-			return api.Invalidf("%s is not a one-off task", id)
-		case t.Value.Node == n.cfg.ID || v.Reports.Has(id):
-			return nil
-		}
-		select {
-		case <-n.Changed(v.Index):
-		case <-ctx.Done():
-			return ctx.Err()
 		}
 	}
 }

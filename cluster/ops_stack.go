@@ -192,8 +192,3 @@ func (l *leader) runJob(ctx context.Context, op api.Operation) (api.Result, erro
 	svc, _ := v.Services.Get(state.ServiceKey(op.Stack, op.Service))
 	return l.commitRevision(ctx, op, svc.Value.Revision, message, item)
 }
-
-// auditExec records an exec session before it starts.
-func (l *leader) auditExec(ctx context.Context, op api.Operation) (api.Result, error) {
-	return l.commit(ctx, op, "exec session started")
-}

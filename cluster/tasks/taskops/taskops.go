@@ -1,8 +1,8 @@
 // Package taskops implements the commands that act on running services without a commit: stop and
-// start, the process list, file copies, consoles and port forwarding.
+// start, exec, the process list, file copies, consoles and port forwarding.
 //
-// A request about a task is forwarded to the task's node. Nothing is executed in the container, so
-// the commands work with any image.
+// A request about a task is forwarded to the task's node. Only exec runs a program in the container, so
+// the other commands work with any image.
 package taskops
 
 import (
