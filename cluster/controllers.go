@@ -37,7 +37,6 @@ func (l *leader) leaderControllers() []control.Controller {
 		control.OnLeader("pod-rules", l.whenActive(l.admission.RunPodRules)),
 		control.OnLeader("late-images", l.whenActive(l.admission.RetryLateImages(l.Operate))),
 		control.OnLeader("job-images", l.whenActive(l.admission.RunJobImageChecks)),
-		control.OnLeader("one-off-tasks", l.whenActive(runOneOffCleanup)),
 		control.OnLeader("measurement", l.whenActive(l.meter.RunLeader)),
 		control.OnLeader("restore", l.restore.Run),
 		control.OnLeader("upgrade-notice", l.restore.After(l.runUpgradeNotice)),

@@ -8,6 +8,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/member/memberops"
 	"github.com/gitopsd/gitopsd/cluster/member/membership"
 	"github.com/gitopsd/gitopsd/cluster/secrets/secretops"
+	"github.com/gitopsd/gitopsd/cluster/tasks/oneoff"
 	"github.com/gitopsd/gitopsd/cluster/tasks/taskops"
 	"github.com/gitopsd/gitopsd/cluster/traffic/netpolicy"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -41,6 +42,7 @@ func (n *Node) addCommands() {
 		}),
 		secretops.Commands(host, pipelineOf),
 		taskops.Commands(n.reviewer),
+		oneoff.Commands(host, n.reviewer),
 	)
 }
 

@@ -47,8 +47,6 @@ var handlers = map[api.OperationKind]handler{
 	api.OpRestart:  (*Node).restart,
 	api.OpRefresh:  (*Node).refreshImages,
 	api.OpJobRun:   inLoop((*leader).runJob),
-	api.OpRun:      (*Node).beginOneOff,
-	api.OpRunEnd:   (*Node).endOneOff,
 
 	api.OpPromote: inLoop((*leader).controlRollout),
 	api.OpPause:   inLoop((*leader).controlRollout),

@@ -1,4 +1,3 @@
-// Package oneoff chooses the version of a service that `gitopsctl run` uses.
 package oneoff
 
 import (

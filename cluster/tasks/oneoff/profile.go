@@ -1,4 +1,4 @@
-package cluster
+package oneoff
 
 import (
 	"cmp"
@@ -7,9 +7,10 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
 	"github.com/gitopsd/gitopsd/cluster/deploy/filediff"
-	"github.com/gitopsd/gitopsd/cluster/tasks/oneoff"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
@@ -22,45 +23,41 @@ import (
 
 const scaleZeroAdvice = "replace its profiles: with scale: 0"
 
-func (n *Node) beginDisabledService(ctx context.Context, s *state.Stack, op api.Operation) (api.Result, error) {
-	rendered, err := n.renderDisabledService(ctx, s, op)
+func (c commands) beginDisabledService(ctx context.Context, s *state.Stack, r feature.Request) (api.Result, error) {
+	rendered, err := c.renderDisabledService(ctx, s, r.Operation)
 	if err != nil {
 		return api.Result{}, err
 	}
-	if err := n.checkDisabledService(s, rendered.Stack, op); err != nil {
+	if err := c.checkDisabledService(s, rendered.Stack, r.Operation); err != nil {
 		return api.Result{}, err
 	}
-	spec := onlyService(*rendered.Stack, op.Service)
-	_, err = n.operateInLoop(ctx, op, func(l *leader, ctx context.Context, _ api.Operation) (api.Result, error) {
-		return api.Result{}, l.sealOwnSecrets(ctx, spec)
+	spec := onlyService(*rendered.Stack, r.Service)
+	_, err = r.InLoop(ctx, func(ctx context.Context, r feature.Request) (api.Result, error) {
+		return api.Result{}, c.sealOwnSecrets(ctx, r.Leader, spec)
 	})
 	if err != nil {
 		return api.Result{}, err
 	}
-	return n.operateWithFindings(ctx, op, func(l *leader, ctx context.Context, v *state.View, op api.Operation) (api.Result, error) {
+	return c.operateWithFindings(ctx, r, func(ctx context.Context, v *state.View, r feature.Request) (api.Result, error) {
 		release, stored, err := operate.StoreRelease(v, &spec, rendered.Platforms)
 		if err != nil {
-			return api.Result{}, api.Conflictf("cannot run %s/%s: %v; %s", op.Stack, op.Service, err, scaleZeroAdvice)
+			return api.Result{}, api.Conflictf("cannot run %s/%s: %v; %s", r.Stack, r.Service, err, scaleZeroAdvice)
 		}
-		if len(stored) > 0 {
-			fork := state.Fork(v)
-			if _, err := fork.Try(v.At, []state.Item{stored}); err != nil {
-				return api.Result{}, err
-			}
-			v = fork.View()
+		if v, err = control.ViewWith(v, stored); err != nil {
+			return api.Result{}, err
 		}
-		return l.createOneOff(ctx, v, op, stored, reconcile.OneOffVersion{
+		return c.createOneOff(ctx, v, r, stored, reconcile.OneOffVersion{
 			Applied: state.Applied{Revision: rendered.Revision, Release: release}, Spec: manifest.Hash(&spec.Services[0]),
-			Digest: cmp.Or(rendered.Digest, oneoff.DigestInUse(v, op.Stack, spec.Services[0].Main())),
+			Digest: cmp.Or(rendered.Digest, DigestInUse(v, r.Stack, spec.Services[0].Main())),
 		})
 	})
 }
 
 // renderDisabledService renders the selected version. A commit that changes only such a service deploys nothing, and so
 // passes no gate. Behind a gate, the service must therefore be as it was at the last deployment.
-func (n *Node) renderDisabledService(ctx context.Context, s *state.Stack, op api.Operation) (*admission.EarlierStack, error) {
+func (c commands) renderDisabledService(ctx context.Context, s *state.Stack, op api.Operation) (*admission.EarlierStack, error) {
 	render := func(rev manifest.Revision) (*admission.EarlierStack, error) {
-		return n.reviewer.RenderWithService(ctx, s, rev, op.Service)
+		return c.reviewer.RenderWithService(ctx, s, rev, op.Service)
 	}
 	if op.Version == api.VersionRunning {
 		if s.Stable != nil {
@@ -68,7 +65,7 @@ func (n *Node) renderDisabledService(ctx context.Context, s *state.Stack, op api
 		}
 		return render(s.Applied.Revision)
 	}
-	source, _ := n.View().Sources.Get(s.Source)
+	source, _ := c.View().Sources.Get(s.Source)
 	git, err := render(source.Value.Accepted)
 	if err != nil {
 		return nil, err
@@ -77,7 +74,7 @@ func (n *Node) renderDisabledService(ctx context.Context, s *state.Stack, op api
 		if stable, err := render(s.Stable.Revision); err == nil { // the service may be new
 			inUse, inGit := stable.Stack.Service(op.Service).Main(), git.Stack.Service(op.Service).Main()
 			if inUse.Image != inGit.Image {
-				return nil, oneoff.AskToChoose(state.ServiceKey(op.Stack, op.Service), inUse, inGit, stable.Revision, git.Revision)
+				return nil, AskToChoose(state.ServiceKey(op.Stack, op.Service), inUse, inGit, stable.Revision, git.Revision)
 			}
 		}
 	}
@@ -95,8 +92,8 @@ func (n *Node) renderDisabledService(ctx context.Context, s *state.Stack, op api
 }
 
 // checkDisabledService refuses a service whose writes the stack would not see, or that needs approval in a commit.
-func (n *Node) checkDisabledService(s *state.Stack, rendered *manifest.Stack, op api.Operation) error {
-	v := n.View()
+func (c commands) checkDisabledService(s *state.Stack, rendered *manifest.Stack, op api.Operation) error {
+	v := c.View()
 	service := rendered.Service(op.Service)
 	spec := admission.AppliedSpec(v, *s)
 	for _, m := range service.Main().Mounts {
@@ -109,7 +106,7 @@ func (n *Node) checkDisabledService(s *state.Stack, rendered *manifest.Stack, op
 		return nil
 	}
 	spec.Services = append(spec.Services, *service)
-	open := filediff.Opener(func(digest string) (io.ReadCloser, error) { return n.cfg.Blobs.Open(digest) })
+	open := filediff.Opener(func(digest string) (io.ReadCloser, error) { return c.Blobs.Open(digest) })
 	if holds := accept.RollbackHolds(v, &spec, open.ChangedFiles); len(holds) > 0 {
 		return api.Conflictf("%s/%s needs approval: %s [%s]; if this is intended, add --force",
 			op.Stack, op.Service, holds[0].Message, holds[0].ID)
@@ -143,13 +140,13 @@ func onlyService(spec manifest.Stack, name string) manifest.Stack {
 }
 
 // sealOwnSecrets stores the secrets of spec that the deployed stack does not have. Admission owns the others.
-func (l *leader) sealOwnSecrets(ctx context.Context, spec manifest.Stack) error {
-	stack, _ := l.View().Stacks.Get(spec.Name)
-	deployed := admission.AppliedSpec(l.View(), stack.Value).Secrets
+func (c commands) sealOwnSecrets(ctx context.Context, l control.Leader, spec manifest.Stack) error {
+	stack, _ := c.View().Stacks.Get(spec.Name)
+	deployed := admission.AppliedSpec(c.View(), stack.Value).Secrets
 	spec.Secrets = slices.DeleteFunc(slices.Clone(spec.Secrets), func(s manifest.Secret) bool {
 		return slices.ContainsFunc(deployed, func(other manifest.Secret) bool { return other.Name == s.Name })
 	})
 	bundle := &manifest.Bundle{Source: stack.Value.Source, Stacks: []manifest.Stack{spec}}
-	_, err := l.secrets.SealBundle(ctx, l, bundle.Source, bundle)
+	_, err := c.Secrets.SealBundle(ctx, l, bundle.Source, bundle)
 	return err
 }
