@@ -4,6 +4,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/cluster/data/datasafety"
+	"github.com/gitopsd/gitopsd/cluster/deploy/deployops"
 	"github.com/gitopsd/gitopsd/cluster/deploy/measure"
 	"github.com/gitopsd/gitopsd/cluster/member/memberops"
 	"github.com/gitopsd/gitopsd/cluster/member/membership"
@@ -32,9 +33,11 @@ func (n *Node) Member() *membership.Manager { return n.member }
 // addCommands adds the features that no node can do without. They handle all of [api.OperationKinds].
 func (n *Node) addCommands() {
 	host := n.Host()
+	n.deploy = deployops.Commands{
+		Host: host, Sources: n.cfg.Sources, Reviewer: n.reviewer, Pipeline: pipelineOf, OwnPolicy: n.cfg.OwnPolicy,
+	}
 	n.Add(
-		n.policyFeature(),
-		n.pollFeature(),
+		n.deploy.Feature(),
 		netpolicy.Commands(),
 		datasafety.Commands(host),
 		memberops.Commands(host, memberops.Config{

@@ -296,7 +296,7 @@ func TestRestoreWaivesOnlyTheHoldsAboutItsData(t *testing.T) {
 	} {
 		v := r.View()
 		var ids []string
-		for _, why := range r.findHoldsDespiteRestore(v, &v.Stacks.Ref("shop").Value, to, strings.Fields(restored)) {
+		for _, why := range r.deploy.FindHoldsDespiteRestore(v, &v.Stacks.Ref("shop").Value, to, strings.Fields(restored)) {
 			ids = append(ids, why.ID)
 		}
 		if got := fmt.Sprint(ids); got != want {

@@ -8,6 +8,7 @@ import (
 	"testing/fstest"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/cluster/tasks/taskops"
 	"github.com/gitopsd/gitopsd/fixtures/kit/scenario"
 	"github.com/gitopsd/gitopsd/policy"
@@ -42,9 +43,10 @@ func TestNothingThatPolicyDeniesStarts(t *testing.T) {
 		op.ID, op.Stack = api.NewRequestID(), "net"
 		handle := r.handlerFor(op.Kind)
 		if handle == nil { // its feature is not installed
-			handle = func(*Node, context.Context, api.Operation) (api.Result, error) { return api.Result{}, nil }
+			handle = func(context.Context, feature.Request) (api.Result, error) { return api.Result{}, nil }
 		}
-		if _, err := r.handleGated(t.Context(), op, handle); api.KindOf(err) != api.Denied || !strings.Contains(err.Error(), "custom/vpn") {
+		run := func(ctx context.Context) (api.Result, error) { return r.dispatch(ctx, op, handle) }
+		if _, err := r.deploy.RunGated(t.Context(), op, run); api.KindOf(err) != api.Denied || !strings.Contains(err.Error(), "custom/vpn") {
 			t.Errorf("%s %s: %v", op.Kind, op.Service, err)
 		}
 	}

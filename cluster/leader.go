@@ -13,6 +13,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/member/membership"
 	"github.com/gitopsd/gitopsd/cluster/member/recovery"
 	"github.com/gitopsd/gitopsd/cluster/store"
+	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
@@ -161,14 +162,7 @@ func (l *leader) bootstrap(ctx context.Context) error {
 		}
 	}
 	for _, src := range l.cfg.Initial {
-		if _, ok := l.View().Sources.Get(src.Name); ok {
-			continue
-		}
-		if err := l.checkSourceFormat(src.Source); err != nil { // the cluster needs its leader anyway
-			l.log.Error("failed to add the source of --source", "err", err)
-			continue
-		}
-		if err := l.putSource(ctx, src, api.Operation{Actor: "first start"}); err != nil {
+		if err := l.deploy.AddInitialSource(ctx, l.newRequest(api.Operation{Actor: "first start"}), src); err != nil {
 			return err
 		}
 	}
@@ -200,4 +194,16 @@ func (l *leader) recordLeaderlessPeriod(ctx context.Context) error {
 	})
 	_, err := l.propose(ctx, state.Command{Term: l.term, Actor: "leader", Items: []state.Item{{event}}})
 	return err
+}
+
+// SetOwnPolicy replaces [Config.Policy] and reviews all stacks with it. After an error, the last policy stays in force.
+func (n *Node) SetOwnPolicy(ctx context.Context, src policy.Source) error {
+	if err := n.reviewer.SetLocalPolicy(ctx, src); err != nil {
+		return err
+	}
+	if _, isLeader := n.cfg.Store.Leading(); !isLeader {
+		n.reviewer.UseLocalPolicy()
+		return nil
+	}
+	return n.runInLeaderLoop(ctx, func(l *leader) error { return l.admission.SetPolicy(ctx, n.reviewer.LocalPolicy()) })
 }

@@ -1,14 +1,13 @@
-// Package cluster runs one agent. It owns the node's lifecycle, the leader's decision loop, user
-// operations and the forwarding of requests to the leader.
+// Package cluster runs one agent. It owns the node's lifecycle, the leader's decision loop, the dispatch
+// of operations and the forwarding of requests to the leader.
 //
 // [Node.Run] starts the Raft store, the worker and the controllers. While the node is the leader,
 // the decision loop calls package reconcile whenever the state changes or a timer expires, and
 // commits the resulting plan. Each node's worker runs the tasks assigned to it. Operations are log
 // entries like any other change, and reads are served from the local replica.
 //
-// Features live in the packages under internal: admission, membership, secrets, measure, logs,
-// replication and recovery. Adapters are passed in through [Config], so this package does not
-// depend on Git, Compose or a container runtime.
+// Each command lives in the folder of its subject, as a [feature.Feature]. Adapters are passed in
+// through [Config], so this package does not depend on Git, Compose or a container runtime.
 package cluster
 
 import (
@@ -92,6 +91,7 @@ type Node struct {
 	images   *transfer.Images
 	reviewer *admission.Reviewer
 	meter    *measure.Meter
+	deploy   deployops.Commands
 	planner  deployops.Planner
 	live     liveParts
 	recovery *recovery.Service
@@ -136,7 +136,7 @@ func New(cfg Config, w worker.Config) *Node {
 	if cfg.Member != nil && cfg.Images != nil {
 		w.Peers = n.images
 	}
-	n.reviewer = admission.NewReviewer(s, admission.Config{
+	reviews := admission.Config{
 		ID:         cfg.ID,
 		Sources:    cfg.Sources,
 		Blobs:      cfg.Blobs,
@@ -147,16 +147,13 @@ func New(cfg Config, w worker.Config) *Node {
 		Policy:     cfg.Policy,
 		Harden:     cfg.Harden,
 		Initial:    cfg.Initial,
-		UndoNotes:  n.undoNotes,
+		Now:        cfg.Now,
+		Logger:     n.log,
 
 		BackupWarnings: workflow.LapseWarnings,
-		AskNodes:       n.refreshWritesOf,
-		Now:            cfg.Now,
-		Logger:         n.log,
-
-		LookAtDisks: n.lookAtDisks,
-		LookAtHosts: n.lookAtHosts,
-	})
+	}
+	n.deploy.AskNodes(&reviews)
+	n.reviewer = admission.NewReviewer(s, reviews)
 	n.worker = n.newWorker(w)
 	n.planner = deployops.Planner{Reviewer: n.reviewer, Peers: n.peers, Fresh: n}
 	containers := taskops.Containers{Host: n.Host()}

@@ -8,14 +8,12 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
 	"github.com/gitopsd/gitopsd/cluster/member/memberops"
 	"github.com/gitopsd/gitopsd/cluster/status/verdict"
 	"github.com/gitopsd/gitopsd/cluster/store"
 	"github.com/gitopsd/gitopsd/reconcile/state"
-	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 const (
@@ -25,34 +23,6 @@ const (
 	// suspended.
 	minRetryTime = 2 * time.Second
 )
-
-// handler executes one kind of operation on the leader.
-type handler func(*Node, context.Context, api.Operation) (api.Result, error)
-
-// loopHandler is a handler that must run in the decision loop.
-type loopHandler func(*leader, context.Context, api.Operation) (api.Result, error)
-
-// handlers has an entry for each operation kind of package api.
-var handlers = map[api.OperationKind]handler{
-	api.OpSync:         (*Node).syncSources,
-	api.OpSourceAdd:    (*Node).addSource,
-	api.SetSource.Kind: (*Node).setSource,
-	api.OpSourceRemove: inLoop((*leader).removeSource),
-	api.OpApprove:      inLoop((*leader).approveRevision),
-
-	api.OpSuspend:  inLoop((*leader).setTracking),
-	api.OpResume:   inLoop((*leader).setTracking),
-	api.OpUnpin:    inLoop((*leader).setTracking),
-	api.OpRollback: (*Node).rollBack,
-	api.OpRestart:  (*Node).restart,
-	api.OpRefresh:  (*Node).refreshImages,
-	api.OpJobRun:   inLoop((*leader).runJob),
-
-	api.OpPromote: inLoop((*leader).controlRollout),
-	api.OpPause:   inLoop((*leader).controlRollout),
-	api.OpAbort:   inLoop((*leader).controlRollout),
-	api.OpRetry:   inLoop((*leader).retry),
-}
 
 // Operate executes a user's operation. It retries across a leader change; the request ID ensures
 // that it is applied once. See [api.Backend].
@@ -134,22 +104,19 @@ func (n *Node) operateOnce(ctx context.Context, op api.Operation) (api.Result, e
 	if err := n.checkUpgrade(op.Kind); err != nil {
 		return api.Result{}, err
 	}
-	n.refreshWritesFor(ctx, op)
-	return n.handleGated(ctx, op, handle)
+	return n.deploy.RunGated(ctx, op, func(ctx context.Context) (api.Result, error) { return n.dispatch(ctx, op, handle) })
 }
 
 // handlerFor returns the handler of an operation kind, or nil.
-func (n *Node) handlerFor(kind api.OperationKind) handler {
+func (n *Node) handlerFor(kind api.OperationKind) feature.Handler {
 	for _, f := range n.features {
 		for _, o := range f.Operations {
 			if o.Kind == kind {
-				return func(n *Node, ctx context.Context, op api.Operation) (api.Result, error) {
-					return n.dispatch(ctx, op, o.Handle)
-				}
+				return o.Handle
 			}
 		}
 	}
-	return handlers[kind]
+	return nil
 }
 
 // dispatch runs the checks of all features and then the handler, in the current term.
@@ -184,37 +151,6 @@ func checkDeployment(v *state.View, op api.Operation) error {
 	return nil
 }
 
-func inLoop(h loopHandler) handler {
-	return func(n *Node, ctx context.Context, op api.Operation) (api.Result, error) {
-		return n.operateInLoop(ctx, op, h)
-	}
-}
-
-// operateInLoop runs a handler in the decision loop and retries version conflicts. The handler may
-// outlive ctx.
-func (n *Node) operateInLoop(ctx context.Context, op api.Operation, do loopHandler) (res api.Result, err error) {
-	done := make(chan api.Result, 1)
-	err = n.runInLeaderLoop(ctx, func(l *leader) error {
-		try := op
-		for range control.MaxAttempts {
-			res, err := do(l, ctx, try)
-			if !errors.Is(err, control.ErrConflict) {
-				done <- res
-				return err
-			}
-			// The conflict is recorded under the old ID. A resent request repeats the same ID
-			// sequence.
-			try.ID += "+"
-		}
-		return api.Conflictf("%s: conflict with concurrent updates; try again", op.Kind)
-	})
-	select {
-	case res = <-done:
-	default:
-	}
-	return res, err
-}
-
 // previousResult returns the result of a request that was already applied. Token creation handles
 // repeats itself, because the token cannot be shown again.
 func (n *Node) previousResult(op api.Operation) (api.Result, bool) {
@@ -233,23 +169,10 @@ func (n *Node) previousResult(op api.Operation) (api.Result, bool) {
 	}
 }
 
-// commit proposes the changes of an operation together with its audit event.
-func (l *leader) commit(
-	ctx context.Context, op api.Operation, message string, items ...state.Item,
-) (api.Result, error) {
-	return l.commitRevision(ctx, op, manifest.Revision{}, message, items...)
-}
-
-func (l *leader) commitRevision(
-	ctx context.Context, op api.Operation, rev manifest.Revision, message string, items ...state.Item,
-) (api.Result, error) {
-	return l.newRequest(op).CommitItems(ctx, rev, message, items...)
-}
-
 // write proposes the changes of an operation together with its audit event. All operations pass the policy gate here.
 func (l *leader) write(ctx context.Context, w feature.Write) (api.Result, error) {
 	op, items := w.Operation, w.Items
-	pins, err := l.passGate(ctx, op, items)
+	pins, err := l.deploy.PassGate(ctx, op, items)
 	if err != nil {
 		return api.Result{}, err
 	}

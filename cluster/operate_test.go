@@ -4,11 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"os"
 	"path/filepath"
 	"runtime"
-	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -521,7 +519,7 @@ func TestRollbackOfARollback(t *testing.T) {
 	if res, err := back("1", ""); err != nil || !res.Again {
 		t.Errorf("the first one, sent again: %+v, %v", res, err)
 	}
-	if res, err := r.rollBack(t.Context(), again); err != nil || !res.Again {
+	if res, err := r.dispatch(t.Context(), again, r.handlerFor(again.Kind)); err != nil || !res.Again {
 		t.Errorf("the first one, sent again before it was done: %+v, %v", res, err)
 	}
 	if _, err := back("3", "c2"); err != nil {
@@ -689,7 +687,17 @@ func TestLoopWhileARepositoryIsSilent(t *testing.T) {
 func TestEveryOperationHasAHandler(t *testing.T) {
 	t.Parallel()
 	kinds := append(api.OperationKinds(), api.SetSource.Kind) // features handle the other actions
-	if got, want := slices.Sorted(maps.Keys(handlers)), slices.Sorted(slices.Values(kinds)); !slices.Equal(got, want) {
-		t.Errorf("handlers exist for %v, want %v", got, want)
+	r := newRig(t)
+	r.start(setup{})
+	count := map[api.OperationKind]int{}
+	for _, f := range r.features {
+		for _, o := range f.Operations {
+			count[o.Kind]++
+		}
+	}
+	for _, kind := range kinds {
+		if count[kind] != 1 {
+			t.Errorf("%s has %d handlers, want 1", kind, count[kind])
+		}
 	}
 }

@@ -387,7 +387,7 @@ func TestRollbackToWhatPolicyDenies(t *testing.T) {
 		return e.Value.Outcome.Kind == state.RolledBack && r.tasks("shop") == "web:1"
 	})
 	showsDenial := func(v *state.View) bool {
-		return slices.ContainsFunc(r.policyFeature().Notices(v), func(n api.Notice) bool {
+		return slices.ContainsFunc(r.Notices(v), func(n api.Notice) bool {
 			return n.Stack == "shop" && n.ID == catalog.PolicyDenied && strings.Contains(n.Message, "custom/old")
 		})
 	}

@@ -24,6 +24,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control/vault"
 	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/cluster/store/blob"
+	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
 	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
@@ -60,6 +61,8 @@ type Config struct {
 	LookAtDisks func(context.Context, *manifest.Bundle, map[string]accept.Review) mountFindings
 	// LookAtHosts returns [accept.Intake.LookAtHosts]. It may be nil.
 	LookAtHosts func(context.Context) func(state.HostLook) state.HostLook
+	// CheckSignature asks the gate that the tasks of this node pass. If it is nil, no image is verified.
+	CheckSignature func(context.Context, policy.NodeRules, taskrun.GatedImage) *taskrun.Refusal
 }
 
 // Reviewer evaluates policy and previews revisions. It is safe for concurrent use.

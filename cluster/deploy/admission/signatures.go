@@ -26,11 +26,6 @@ import (
 // signaturesTimeout bounds all verifications of one plan or rollback. Successes are cached, so another try gets further.
 const signaturesTimeout = 20 * time.Second
 
-// SignatureChecker is implemented by the state of a node that can verify images.
-type SignatureChecker interface {
-	CheckSignature(context.Context, policy.NodeRules, taskrun.GatedImage) *taskrun.Refusal
-}
-
 // imageUse is the image of one container.
 type imageUse struct {
 	stack, service string
@@ -71,11 +66,10 @@ func (rv *Reviewer) verifyImage(ctx context.Context, rules policy.NodeRules, use
 		}
 		image.Digest = info.digest
 	}
-	checker, ok := rv.State.(SignatureChecker)
-	if !ok {
+	if rv.cfg.CheckSignature == nil {
 		return unchecked
 	}
-	refusal := checker.CheckSignature(ctx, rules, image)
+	refusal := rv.cfg.CheckSignature(ctx, rules, image)
 	if refusal != nil && !refusal.IsVerdict {
 		rv.cfg.Logger.Warn("failed to verify an image", "stack", use.stack, "err", refusal.Message)
 		return unchecked

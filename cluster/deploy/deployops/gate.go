@@ -1,4 +1,4 @@
-package cluster
+package deployops
 
 import (
 	"context"
@@ -8,6 +8,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
 	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
@@ -19,14 +20,14 @@ import (
 // This file is the gate of policy for operations. What is deployed keeps running: it is healed, follows its schedules
 // and returns after a volume operation. Whatever else an operation starts is found in the state that it would produce.
 
-// passGate returns an error of kind Denied if policy does not allow what the changes of an operation would start.
+// PassGate returns an error of kind Denied if policy does not allow what the changes of an operation would start.
 // Otherwise it returns the pins of the digests that policy has evaluated.
-func (n *Node) passGate(ctx context.Context, op api.Operation, items []state.Item) (pins state.Item, err error) {
+func (c *Commands) PassGate(ctx context.Context, op api.Operation, items []state.Item) (pins state.Item, err error) {
 	endsPreview := op.Kind == api.OpSourceRemove && api.IsPreviewSource(op.Source)
 	if len(items) == 0 || endsPreview || op.Kind.Has(api.KeepsDeployed) {
 		return nil, nil
 	}
-	before := n.View()
+	before := c.View()
 	after, err := control.ViewWith(before, items...)
 	if err != nil {
 		return nil, err
@@ -38,7 +39,7 @@ func (n *Node) passGate(ctx context.Context, op api.Operation, items []state.Ite
 	}
 	for _, stack := range state.Keys(stacks) {
 		steps, deploys := forecast.Starts(before, after, stack)
-		more, err := n.reviewer.CheckOperation(ctx, after, stack, admission.PolicyItems(steps, stack), deploys)
+		more, err := c.Reviewer.CheckOperation(ctx, after, stack, admission.PolicyItems(steps, stack), deploys)
 		if err != nil {
 			return nil, err
 		}
@@ -47,48 +48,44 @@ func (n *Node) passGate(ctx context.Context, op api.Operation, items []state.Ite
 	return pins, nil
 }
 
-// handleGated runs the handler of an operation. If policy needs registries, it asks them and runs it again.
-func (n *Node) handleGated(ctx context.Context, op api.Operation, handle handler) (api.Result, error) {
-	try := func(ctx context.Context) (api.Result, error) {
-		if err := n.checkLaterStarts(ctx, op); err != nil {
-			return api.Result{}, err
-		}
-		return handle(n, ctx, op)
-	}
-	res, err := try(ctx)
+// RunGated runs an operation. If policy needs registries, it asks them and runs it again.
+func (c *Commands) RunGated(
+	ctx context.Context, op api.Operation, run func(context.Context) (api.Result, error),
+) (api.Result, error) {
+	res, err := run(ctx)
 	if missing, isMissing := errors.AsType[*admission.LookupError](err); isMissing {
-		res, err = try(n.reviewer.LookUp(ctx, missing))
+		res, err = run(c.Reviewer.LookUp(ctx, missing))
 	}
 	if err == nil && op.Kind == api.Stop.Kind {
-		if denial := n.permit(ctx, op.Stack, startsStopped(n.View(), op)); api.KindOf(denial) == api.Denied {
+		if denial := c.permit(ctx, op.Stack, startsStopped(c.View(), op)); api.KindOf(denial) == api.Denied {
 			res.Message += "; warning: `gitopsctl start` would now be " + denial.Error()
 		}
 	}
 	return res, err
 }
 
-// checkLaterStarts evaluates what an operation starts although its own changes do not show it, such as joined services,
-// single containers and rehearsals.
-func (n *Node) checkLaterStarts(ctx context.Context, op api.Operation) error {
-	switch op.Kind {
-	case api.RollBackWithData.Kind:
-		return n.checkDataRollback(ctx, op)
-	case api.Start.Kind:
-		return n.permit(ctx, op.Stack, startsJoined(n.View(), op))
-	case api.CallDocker.Kind:
-		return n.permit(ctx, op.Stack, startsThroughDocker(op))
-	case api.RehearseRestore.Kind:
-		return n.permit(ctx, op.Stack, startsRehearsal(n.View(), op))
+// laterStarts returns the checks of what an operation starts although its own changes do not show it, such as joined
+// services, single containers and rehearsals.
+func (c *Commands) laterStarts() []feature.Check {
+	return []feature.Check{
+		feature.Before(api.RollBackWithData, c.checkDataRollback),
+		permitStarts(c, api.Start, func(v *state.View, op api.Operation, _ struct{}) []policy.Item { return startsJoined(v, op) }),
+		permitStarts(c, api.CallDocker, startsThroughDocker),
+		permitStarts(c, api.RehearseRestore, startsRehearsal),
+		c.checkWantedPaths,
 	}
-	if op.Kind.Has(api.FollowsGit) {
-		return n.checkWantedPaths(ctx, op)
-	}
-	return nil
+}
+
+// permitStarts returns the check that policy allows what an action starts.
+func permitStarts[P any](c *Commands, action api.Action[P], starts func(*state.View, api.Operation, P) []policy.Item) feature.Check {
+	return feature.Before(action, func(ctx context.Context, op api.Operation, payload P) error {
+		return c.permit(ctx, op.Stack, starts(c.View(), op, payload))
+	})
 }
 
 // permit returns an error of kind Denied if policy does not allow these starts in the current state.
-func (n *Node) permit(ctx context.Context, stack string, items []policy.Item) error {
-	_, err := n.reviewer.CheckOperation(ctx, n.View(), stack, items, false)
+func (c *Commands) permit(ctx context.Context, stack string, items []policy.Item) error {
+	_, err := c.Reviewer.CheckOperation(ctx, c.View(), stack, items, false)
 	return err
 }
 
@@ -131,16 +128,14 @@ func startsJoined(v *state.View, op api.Operation) []policy.Item {
 
 // startsThroughDocker includes a stop. A program that stops a container for its backup cannot read a warning, and would
 // leave it down.
-func startsThroughDocker(op api.Operation) []policy.Item {
-	call, _ := api.CallDocker.Payload(op) // it has been validated
+func startsThroughDocker(_ *state.View, op api.Operation, call api.DockerCall) []policy.Item {
 	if !slices.Contains([]string{"stop", "start", "restart"}, call.Verb) {
 		return nil
 	}
 	return requested(policy.ActionStart, op.Stack, op.Service)
 }
 
-func startsRehearsal(v *state.View, op api.Operation) []policy.Item {
-	rehearsal, _ := api.RehearseRestore.Payload(op) // it has been validated
+func startsRehearsal(v *state.View, op api.Operation, rehearsal api.Rehearsal) []policy.Item {
 	var services []string
 	for _, use := range rehearsal.Items {
 		if host := converge.FindHost(v, op.Stack, use.Service); host != nil {

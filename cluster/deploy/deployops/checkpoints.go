@@ -1,18 +1,9 @@
-package cluster
+package deployops
 
 import (
-	"context"
-
-	"github.com/gitopsd/gitopsd/cluster/data/volumeops"
 	"github.com/gitopsd/gitopsd/cluster/data/workflow"
-	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
-	"github.com/gitopsd/gitopsd/sync/manifest"
 )
-
-func (n *Node) undoNotes(ctx context.Context, b *manifest.Bundle, steps []plan.Step) []string {
-	return volumeops.UndoNotes(ctx, n.Host(), b, steps)
-}
 
 // warnOfNewerData says nothing while a rollback with data has stopped the stack.
 func warnOfNewerData(v *state.View, stack string, to state.Applied) string {

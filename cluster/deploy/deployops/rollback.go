@@ -1,4 +1,4 @@
-package cluster
+package deployops
 
 import (
 	"context"
@@ -9,6 +9,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
 	"github.com/gitopsd/gitopsd/cluster/deploy/filediff"
 	"github.com/gitopsd/gitopsd/reconcile/accept"
@@ -20,26 +21,26 @@ import (
 )
 
 // rollBack returns a stack to an earlier revision and pins it. Any rendering comes first, outside the decision loop.
-func (n *Node) rollBack(ctx context.Context, op api.Operation) (api.Result, error) {
-	v := n.View()
-	e, ok := v.Stacks.Get(op.Stack)
+func (c *Commands) rollBack(ctx context.Context, r feature.Request) (api.Result, error) {
+	v := c.View()
+	e, ok := v.Stacks.Get(r.Stack)
 	if !ok {
-		return api.Result{}, api.NotFoundf("stack", op.Stack, control.Keys(v.Stacks))
+		return api.Result{}, api.NotFoundf("stack", r.Stack, control.Keys(v.Stacks))
 	}
-	rendered, err := n.renderRollback(ctx, v, &e.Value, op)
+	rendered, err := c.renderRollback(ctx, v, &e.Value, r.Operation)
 	if err != nil {
 		return api.Result{}, err
 	}
-	if err := n.checkRollbackTarget(ctx, v, &e.Value, op, rendered); err != nil {
+	if err := c.checkRollbackTarget(ctx, v, &e.Value, r.Operation, rendered); err != nil {
 		return api.Result{}, err
 	}
-	return n.operateInLoop(ctx, op, func(l *leader, ctx context.Context, op api.Operation) (api.Result, error) {
-		return l.pinToEarlier(ctx, op, rendered)
+	return r.InLoop(ctx, func(ctx context.Context, r feature.Request) (api.Result, error) {
+		return c.pinToEarlier(ctx, r, rendered)
 	})
 }
 
 // checkRollbackTarget does the checks that ask nodes or registries.
-func (n *Node) checkRollbackTarget(
+func (c *Commands) checkRollbackTarget(
 	ctx context.Context, v *state.View, s *state.Stack, op api.Operation, rendered *admission.EarlierStack,
 ) error {
 	to, item, err := findRollbackTarget(v, s, op.Revision, rendered)
@@ -50,10 +51,10 @@ func (n *Node) checkRollbackTarget(
 		return err
 	}
 	spec, _ := v.Rendered(to.Release)
-	if err := n.checkPaths(ctx, v, op, spec); err != nil {
+	if err := c.checkPaths(ctx, v, op, spec); err != nil {
 		return err
 	}
-	return n.reviewer.CheckRollbackImages(ctx, v, s, to)
+	return c.Reviewer.CheckRollbackImages(ctx, v, s, to)
 }
 
 // isRepeatedRollback keeps two operators who react to one incident from going back twice.
@@ -64,22 +65,22 @@ func isRepeatedRollback(s *state.Stack, op api.Operation) bool {
 }
 
 // pinToEarlier applies the rendered stack or, if that is nil, the release of the history that the operation selects.
-func (l *leader) pinToEarlier(ctx context.Context, op api.Operation, rendered *admission.EarlierStack) (api.Result, error) {
-	if res, done := l.previousResult(op); done { // a concurrent duplicate of this request
+func (c *Commands) pinToEarlier(ctx context.Context, r feature.Request, rendered *admission.EarlierStack) (api.Result, error) {
+	if res, done := c.PreviousResult(r.Operation); done { // a concurrent duplicate of this request
 		return res, nil
 	}
-	v := l.View()
-	e, ok := v.Stacks.Get(op.Stack)
+	v := c.View()
+	e, ok := v.Stacks.Get(r.Stack)
 	if !ok {
-		return api.Result{}, api.NotFoundf("stack", op.Stack, control.Keys(v.Stacks))
+		return api.Result{}, api.NotFoundf("stack", r.Stack, control.Keys(v.Stacks))
 	}
 	next := e.Value
-	if isRepeatedRollback(&next, op) {
+	if isRepeatedRollback(&next, r.Operation) {
 		return api.Result{
 			Index: v.Index, Source: next.Source, Revision: next.Applied.Revision, Message: describePin(v, &next),
 		}, nil
 	}
-	to, item, err := findRollbackTarget(v, &next, op.Revision, rendered)
+	to, item, err := findRollbackTarget(v, &next, r.Revision, rendered)
 	if err != nil {
 		return api.Result{}, err
 	}
@@ -90,24 +91,24 @@ func (l *leader) pinToEarlier(ctx context.Context, op api.Operation, rendered *a
 	if !isStored {
 		return api.Result{}, api.Conflictf("the release of %s is no longer stored; revert to it in Git instead", to.Revision)
 	}
-	if !op.Force {
-		if err := refuseForHolds(op.Stack, to, l.findRollbackHolds(v, &spec)); err != nil {
+	if !r.Force {
+		if err := refuseForHolds(r.Stack, to, c.findRollbackHolds(v, &spec)); err != nil {
 			return api.Result{}, err
 		}
 	}
 	undone := ""
 	if next.Applied != nil {
-		undone = deployment.NotUndone(v, op.Stack, next.Applied.Release, to.Release)
+		undone = deployment.NotUndone(v, r.Stack, next.Applied.Release, to.Release)
 	}
-	undone += warnOfNewerData(v, op.Stack, to)
+	undone += warnOfNewerData(v, r.Stack, to)
 	undone += describeUndoneChange(v, &next, to, rendered != nil)
 	partial := describePartialTarget(v, &next, to)
-	pin := fmt.Sprintf("%s rolled it back to %s%s%s", op.Actor, to.Revision, describeReason(op), partial)
-	item = append(item, operate.RollBackStack(v, &next, to, pin, l.Now().Log)...)
-	next.Pinned = new(next.Pinned.Advise("run `gitopsctl unpin %s` to sync from Git again", op.Stack))
+	pin := fmt.Sprintf("%s rolled it back to %s%s%s", r.Actor, to.Revision, describeReason(r.Operation), partial)
+	item = append(item, operate.RollBackStack(v, &next, to, pin, r.Leader.Now().Log)...)
+	next.Pinned = new(next.Pinned.Advise("run `gitopsctl unpin %s` to sync from Git again", r.Stack))
 	message := fmt.Sprintf("rolling back %s to %s%s; it stays pinned until you unpin it%s",
-		op.Stack, to.Revision, describeReason(op), partial+undone)
-	res, err := l.commitRevision(ctx, op, to.Revision, message, append(item, state.Put(op.Stack, e.Version, next)))
+		r.Stack, to.Revision, describeReason(r.Operation), partial+undone)
+	res, err := r.CommitItems(ctx, to.Revision, message, append(item, state.Put(r.Stack, e.Version, next)))
 	res.Revision = to.Revision
 	res.Source = next.Source
 	return res, err
@@ -193,8 +194,8 @@ func findRollbackTarget(
 }
 
 // findRollbackHolds returns the reasons for which a commit of an earlier version would need an approval.
-func (n *Node) findRollbackHolds(v *state.View, earlier *manifest.Stack) []state.Reason {
-	open := filediff.Opener(func(digest string) (io.ReadCloser, error) { return n.cfg.Blobs.Open(digest) })
+func (c *Commands) findRollbackHolds(v *state.View, earlier *manifest.Stack) []state.Reason {
+	open := filediff.Opener(func(digest string) (io.ReadCloser, error) { return c.Blobs.Open(digest) })
 	return accept.RollbackHolds(v, earlier, open.ChangedFiles)
 }
 

@@ -1,4 +1,4 @@
-package cluster
+package deployops
 
 import (
 	"context"
@@ -19,7 +19,7 @@ import (
 // A commit that the user names gets the current values, because a password that was rotated since no longer works.
 
 // renderRollback renders the target of a rollback. It returns nil if the release in the stack's history applies.
-func (n *Node) renderRollback(
+func (c *Commands) renderRollback(
 	ctx context.Context, v *state.View, s *state.Stack, op api.Operation,
 ) (*admission.EarlierStack, error) {
 	if op.Revision == "" {
@@ -27,14 +27,14 @@ func (n *Node) renderRollback(
 	}
 	target, isKnown := operate.RollbackTarget(v, *s, op.Revision)
 	if !isKnown {
-		return n.reviewer.RenderEarlier(ctx, s, op.Revision)
+		return c.Reviewer.RenderEarlier(ctx, s, op.Revision)
 	}
 	previous, _ := operate.RollbackTarget(v, *s, "")
 	undoesFailedValue := target.Release == previous.Release && failedValue(s) != ""
 	if op.Force || undoesFailedValue || !haveValuesChanged(v, s, target) {
 		return nil, nil
 	}
-	rendered, err := n.renderWithWorkingValues(ctx, v, s, target.Revision.Commit)
+	rendered, err := c.renderWithWorkingValues(ctx, v, s, target.Revision.Commit)
 	if err != nil {
 		return nil, api.Conflictf("%s ran with other secrets or variables, and cannot get the current ones: %v; "+
 			"revert to it in Git, or add --force to return to its values too", target.Revision, err)
@@ -43,13 +43,13 @@ func (n *Node) renderRollback(
 	return rendered, nil
 }
 
-func (n *Node) renderWithWorkingValues(
+func (c *Commands) renderWithWorkingValues(
 	ctx context.Context, v *state.View, s *state.Stack, commit string,
 ) (*admission.EarlierStack, error) {
 	if value := failedValue(s); value != "" {
 		return nil, errors.New(value + " is not deployed")
 	}
-	rendered, err := n.reviewer.RenderEarlier(ctx, s, commit)
+	rendered, err := c.Reviewer.RenderEarlier(ctx, s, commit)
 	if err != nil {
 		return nil, err
 	}

@@ -1,4 +1,4 @@
-package cluster
+package deployops
 
 import (
 	"context"
@@ -8,6 +8,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
 	"github.com/gitopsd/gitopsd/cluster/deploy/forge"
 	"github.com/gitopsd/gitopsd/cluster/deploy/localsource"
@@ -19,41 +20,41 @@ import (
 const defaultBranchTimeout = 5 * time.Second
 
 // setSource changes the given settings of a source.
-func (n *Node) setSource(ctx context.Context, op api.Operation) (api.Result, error) {
-	res, err := n.operateInLoop(ctx, op, (*leader).changeSource)
+func (c *Commands) setSource(ctx context.Context, r feature.Request) (api.Result, error) {
+	res, err := r.InLoop(ctx, c.changeSource)
 	if err != nil {
 		return res, err
 	}
-	res.Source = op.Source
-	e, exists := n.View().Sources.Get(op.Source)
-	if src, err := forge.OpenSource(n.secrets, e.Value); exists && err == nil {
-		res.Message += n.describeMergeRisk(ctx, src) + localsource.Warn(ctx, n.Host(), &src.Source)
+	res.Source = r.Source
+	e, exists := c.View().Sources.Get(r.Source)
+	if src, err := forge.OpenSource(c.Secrets, e.Value); exists && err == nil {
+		res.Message += c.describeMergeRisk(ctx, src) + localsource.Warn(ctx, c.Host, &src.Source)
 	}
-	if pacer, isPaced := n.cfg.Sources.(admission.Pacer); isPaced {
-		pacer.Expect(op.Source)
+	if pacer, isPaced := c.Sources.(admission.Pacer); isPaced {
+		pacer.Expect(r.Source)
 	}
 	return res, nil
 }
 
-func (l *leader) changeSource(ctx context.Context, op api.Operation) (api.Result, error) {
-	change, err := api.SetSource.Payload(op)
+func (c *Commands) changeSource(ctx context.Context, r feature.Request) (api.Result, error) {
+	change, err := api.SetSource.Payload(r.Operation)
 	if err != nil {
 		return api.Result{}, err
 	}
-	e, ok := l.View().Sources.Get(op.Source)
+	e, ok := c.View().Sources.Get(r.Source)
 	if !ok {
-		return api.Result{}, api.NotFoundf("source", op.Source, control.Keys(l.View().Sources))
+		return api.Result{}, api.NotFoundf("source", r.Source, control.Keys(c.View().Sources))
 	}
-	old, err := forge.OpenSource(l.secrets, e.Value)
+	old, err := forge.OpenSource(c.Secrets, e.Value)
 	if err != nil {
 		return api.Result{}, api.Conflictf("source %s: cannot read its credentials (%v); "+
-			"repeat all its flags with `gitopsctl source add`", op.Source, err)
+			"repeat all its flags with `gitopsctl source add`", r.Source, err)
 	}
 	next, err := sourceedit.Apply(old, change)
 	if err != nil {
 		return api.Result{}, err
 	}
-	if err := l.cfg.Sources.Check(next); err != nil {
+	if err := c.Sources.Check(next); err != nil {
 		return api.Result{}, api.Invalidf("%v", err)
 	}
 	// Only the next fetch shows whether these have ended.
@@ -62,23 +63,23 @@ func (l *leader) changeSource(ctx context.Context, op api.Operation) (api.Result
 	next.Problems = old.Problems
 	next.Reading = old.Reading
 
-	message := "source " + op.Source + " already has these settings"
+	message := "source " + r.Source + " already has these settings"
 	if changes := sourceedit.Describe(old, next); len(changes) > 0 {
-		message = "source " + op.Source + " changed: " + strings.Join(changes, ", ") + l.describeForgeLoss(next)
+		message = "source " + r.Source + " changed: " + strings.Join(changes, ", ") + c.describeForgeLoss(next)
 	}
-	return l.commitSource(ctx, op, message, e, next)
+	return c.commitSource(ctx, r, message, e, next)
 }
 
 // findOmitted returns what a `source add` leaves out and must have approved, and a warning as a message suffix.
-func (n *Node) findOmitted(ctx context.Context, add api.SourceSpec) (held state.OmittedSettings, warning string, _ error) {
-	e, _ := n.View().Sources.Get(add.Name)
+func (c *Commands) findOmitted(ctx context.Context, add api.SourceSpec) (held state.OmittedSettings, warning string, _ error) {
+	e, _ := c.View().Sources.Get(add.Name)
 	omitted := sourceedit.Omitted(e.Value, add)
 	ref, effect := "", ""
 	if omitted.Branch+omitted.Tag+omitted.TagRange != "" {
 		ctx, cancel := context.WithTimeout(ctx, defaultBranchTimeout)
 		defer cancel()
 		effect = ", and follows the default branch"
-		if tip, err := n.cfg.Sources.Newest(ctx, admission.SourceOf(add)); err == nil { // otherwise the next fetch decides
+		if tip, err := c.Sources.Newest(ctx, admission.SourceOf(add)); err == nil { // otherwise the next fetch decides
 			ref = tip.Ref
 			effect = ", and follows " + ref
 		}
@@ -90,9 +91,6 @@ func (n *Node) findOmitted(ctx context.Context, add api.SourceSpec) (held state.
 	warning = "; warning: it no longer has " + flags + effect
 	if add.Yes {
 		return held, warning, nil
-	}
-	if n.checkSourceFormat(state.Source{Omitted: omitted}) != nil { // older nodes would not wait
-		return held, "", api.Conflictf("source %s would lose %s; repeat that, or pass --yes", add.Name, flags)
 	}
 	return omitted, warning + fmt.Sprintf("; that change waits for `gitopsctl approve %s`; "+
 		"to undo it, run `gitopsctl source set %[1]s %s`", add.Name, flags), nil

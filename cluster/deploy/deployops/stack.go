@@ -1,12 +1,12 @@
-package cluster
+package deployops
 
 import (
 	"context"
 	"slices"
-	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/images"
 	"github.com/gitopsd/gitopsd/reconcile/operate"
@@ -16,41 +16,41 @@ import (
 )
 
 // setTracking changes whether a stack follows Git: it suspends, resumes or unpins.
-func (l *leader) setTracking(ctx context.Context, op api.Operation) (api.Result, error) {
-	v := l.View()
-	e, ok := v.Stacks.Get(op.Stack)
+func (c *Commands) setTracking(ctx context.Context, r feature.Request) (api.Result, error) {
+	v := c.View()
+	e, ok := v.Stacks.Get(r.Stack)
 	if !ok {
-		return api.Result{}, api.NotFoundf("stack", op.Stack, control.Keys(v.Stacks))
+		return api.Result{}, api.NotFoundf("stack", r.Stack, control.Keys(v.Stacks))
 	}
 	next := e.Value
-	reason := op.Reason
+	reason := r.Reason
 	if reason == "" {
-		reason = "by " + op.Actor
+		reason = "by " + r.Actor
 	}
 	var message string
 	var item state.Item
-	switch op.Kind {
+	switch r.Kind {
 	case api.OpSuspend:
 		next.Suspended = new(state.Reason{ID: catalog.StackSuspended, Message: "suspended: " + reason}.
-			Advise("run `gitopsctl resume %s` to sync from Git again", op.Stack))
-		message = op.Stack + " suspended: new commits are not applied, but failed tasks are still replaced"
+			Advise("run `gitopsctl resume %s` to sync from Git again", r.Stack))
+		message = r.Stack + " suspended: new commits are not applied, but failed tasks are still replaced"
 	case api.OpResume:
 		if next.Suspended == nil {
 			return api.Result{}, api.Conflictf(
-				"%s was not suspended with gitopsctl; if Git sets suspend, change it there", op.Stack)
+				"%s was not suspended with gitopsctl; if Git sets suspend, change it there", r.Stack)
 		}
 		next.Suspended = nil
 	case api.OpUnpin:
 		if next.Pinned == nil {
-			return api.Result{}, api.Conflictf("%s is not pinned", op.Stack)
+			return api.Result{}, api.Conflictf("%s is not pinned", r.Stack)
 		}
 		item = operate.Unpin(v, &next)
 	}
 	if message == "" { // resume or unpin
-		message = op.Stack + " syncs from Git again"
+		message = r.Stack + " syncs from Git again"
 		for _, still := range []*state.Reason{next.Suspended, next.Pinned} {
 			if still != nil {
-				message = op.Stack + " is still not syncing from Git: " + still.Message
+				message = r.Stack + " is still not syncing from Git: " + still.Message
 			}
 		}
 	}
@@ -58,45 +58,45 @@ func (l *leader) setTracking(ctx context.Context, op api.Operation) (api.Result,
 	if next.Applied != nil {
 		rev = next.Applied.Revision
 	}
-	res, err := l.commitRevision(ctx, op, rev, message+describeReason(op), append(item, state.Put(op.Stack, e.Version, next)))
+	res, err := r.CommitItems(ctx, rev, message+describeReason(r.Operation), append(item, state.Put(r.Stack, e.Version, next)))
 	if err != nil {
 		return res, err
 	}
 	res.Revision = rev
 	res.Source = next.Source
-	if op.Kind != api.OpSuspend {
-		return res, l.admission.Reaccept(ctx, next.Source)
+	if r.Kind != api.OpSuspend {
+		return res, c.Pipeline(r.Leader).Reaccept(ctx, next.Source)
 	}
 	return res, nil
 }
 
 // restartServices replaces the tasks of a service or stack according to the update policy. Jobs are
 // skipped, because they must not run twice. A service that has a new digest is refreshed instead.
-func (l *leader) restartServices(
-	ctx context.Context, op api.Operation, refs []images.Ref,
+func (c *Commands) restartServices(
+	ctx context.Context, r feature.Request, refs []images.Ref,
 ) (api.Result, error) {
-	v := l.View()
-	st, ok := v.Stacks.Get(op.Stack)
+	v := c.View()
+	st, ok := v.Stacks.Get(r.Stack)
 	if !ok {
-		return api.Result{}, api.NotFoundf("stack", op.Stack, control.Keys(v.Stacks))
+		return api.Result{}, api.NotFoundf("stack", r.Stack, control.Keys(v.Stacks))
 	}
 	var known []string
 	var jobs, startsFresh []string
 	var delay, leaving string
-	request := images.Request{Stack: op.Stack, Images: refs, IsRestart: true}
-	refresh, err := operate.Refresh(v, request, l.Now().Log)
+	request := images.Request{Stack: r.Stack, Images: refs, IsRestart: true}
+	refresh, err := operate.Refresh(v, request, r.Leader.Now().Log)
 	if err != nil {
 		refresh.Message = err.Error()
 	}
-	isRefreshed := func(service string) bool { return slices.Contains(refresh.Covered, service) && !op.Fresh }
+	isRefreshed := func(service string) bool { return slices.Contains(refresh.Covered, service) && !r.Fresh }
 	var items []state.Item
 	if slices.ContainsFunc(refresh.Covered, isRefreshed) && len(refresh.Changes) > 0 {
 		items = []state.Item{nil} // the refresh is added below
 	}
-	for key, e := range v.Services.Below(op.Stack + "/") {
-		name := key[len(op.Stack)+1:]
+	for key, e := range v.Services.Below(r.Stack + "/") {
+		name := key[len(r.Stack)+1:]
 		known = append(known, name)
-		if op.Service != "" && name != op.Service {
+		if r.Service != "" && name != r.Service {
 			continue
 		}
 		next := e.Value
@@ -112,15 +112,15 @@ func (l *leader) restartServices(
 		if isRefreshed(name) {
 			continue
 		}
-		rollout.Restart(&next, l.Now().Log)
-		if spec := &target.Value.Service; op.Fresh {
+		rollout.Restart(&next, r.Leader.Now().Log)
+		if spec := &target.Value.Service; r.Fresh {
 			next.Fresh = next.Restart
 		} else if spec.ContainerFiles == manifest.KeepFiles && (spec.Update.StartFirst || spec.BlueGreen != nil) {
 			startsFresh = append(startsFresh, name)
 		}
 		items = append(items, state.Item{state.Put(key, e.Version, next)})
 		if why := operate.RestartDelay(v, st.Value, next); why.ID != "" && delay == "" {
-			delay = describeDelay(op.Stack, name, why)
+			delay = describeDelay(r.Stack, name, why)
 		}
 	}
 	switch {
@@ -131,12 +131,12 @@ func (l *leader) restartServices(
 	case len(items) == 0 && len(jobs) > 0:
 		return api.Result{}, api.Conflictf("jobs cannot be restarted; start a run with `gitopsctl job run %s`", jobs[0])
 	case len(items) == 0:
-		return api.Result{}, api.NotFoundf("service", op.Service, known)
+		return api.Result{}, api.NotFoundf("service", r.Service, known)
 	}
 	items[0] = append(refresh.Changes, items[0]...)
-	what := op.Stack
-	if op.Service != "" {
-		what += "/" + op.Service
+	what := r.Stack
+	if r.Service != "" {
+		what += "/" + r.Service
 	}
 	var rev manifest.Revision
 	if st.Value.Applied != nil {
@@ -151,7 +151,7 @@ func (l *leader) restartServices(
 	if refresh.Message != "" {
 		message += "; " + refresh.Message
 	}
-	return l.commitRevision(ctx, op, rev, message, items...)
+	return r.CommitItems(ctx, rev, message, items...)
 }
 
 // describeDelay says why a requested restart has not begun.
@@ -171,9 +171,6 @@ func describeReason(op api.Operation) string {
 	return " (" + op.Reason + ")"
 }
 
-// originalID returns the request ID as the client sent it, and as it looks for it.
-func originalID(op api.Operation) string { return strings.TrimRight(op.ID, "+") }
-
 func requestedBy(op api.Operation) state.Reason {
 	why := state.Reason{ID: control.ReasonByOperator, Message: "requested by " + op.Actor}
 	if op.Reason != "" {
@@ -183,12 +180,12 @@ func requestedBy(op api.Operation) state.Reason {
 }
 
 // runJob starts a run of a job.
-func (l *leader) runJob(ctx context.Context, op api.Operation) (api.Result, error) {
-	v := l.View()
-	item, message, err := operate.RunJob(v, op.Stack, op.Service, originalID(op), requestedBy(op), l.Now().Log)
+func (c *Commands) runJob(ctx context.Context, r feature.Request) (api.Result, error) {
+	v := c.View()
+	item, message, err := operate.RunJob(v, r.Stack, r.Service, r.OriginalID(), requestedBy(r.Operation), r.Leader.Now().Log)
 	if err != nil {
 		return api.Result{}, api.Conflictf("%v", err)
 	}
-	svc, _ := v.Services.Get(state.ServiceKey(op.Stack, op.Service))
-	return l.commitRevision(ctx, op, svc.Value.Revision, message, item)
+	svc, _ := v.Services.Get(state.ServiceKey(r.Stack, r.Service))
+	return r.CommitItems(ctx, svc.Value.Revision, message, item)
 }

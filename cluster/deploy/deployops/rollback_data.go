@@ -1,4 +1,4 @@
-package cluster
+package deployops
 
 import (
 	"context"
@@ -19,31 +19,31 @@ import (
 var holdsOfRestoredData = []string{catalog.DataStartsEmpty, catalog.DataHidden, catalog.DataReplaced, catalog.DataMoved}
 
 // checkDataRollback applies policy and, unless the operation is forced, the holds that the restore does not settle.
-func (n *Node) checkDataRollback(ctx context.Context, op api.Operation) error {
-	v := n.View()
+func (c *Commands) checkDataRollback(ctx context.Context, op api.Operation, _ api.VolumeOperationRef) error {
+	v := c.View()
 	restore, _, err := workflow.PlanRollback(v, op.Stack, op.Revision)
 	if err != nil {
 		return err
 	}
 	e, _ := v.Stacks.Get(op.Stack)
 	next, to := e.Value, *restore.Rollback
-	if err := n.reviewer.CheckRollbackImages(ctx, v, &next, to); err != nil {
+	if err := c.Reviewer.CheckRollbackImages(ctx, v, &next, to); err != nil {
 		return err
 	}
-	item := operate.RollBackStack(v, &next, to, "", n.now().Log)
-	if _, err := n.passGate(ctx, op, []state.Item{append(item, state.Set(op.Stack, next))}); err != nil || op.Force {
+	item := operate.RollBackStack(v, &next, to, "", c.Now().Log)
+	if _, err := c.PassGate(ctx, op, []state.Item{append(item, state.Set(op.Stack, next))}); err != nil || op.Force {
 		return err
 	}
 	var restored []string
 	for _, part := range restore.Parts {
 		restored = append(restored, part.Service)
 	}
-	return refuseForHolds(op.Stack, to, n.findHoldsDespiteRestore(v, &e.Value, to, restored))
+	return refuseForHolds(op.Stack, to, c.FindHoldsDespiteRestore(v, &e.Value, to, restored))
 }
 
-// findHoldsDespiteRestore returns the holds of a rollback in which the data of some services goes back too.
+// FindHoldsDespiteRestore returns the holds of a rollback in which the data of some services goes back too.
 // Those about data count only if the other services alone would cause them.
-func (n *Node) findHoldsDespiteRestore(v *state.View, s *state.Stack, to state.Applied, restored []string) []state.Reason {
+func (c *Commands) FindHoldsDespiteRestore(v *state.View, s *state.Stack, to state.Applied, restored []string) []state.Reason {
 	isRestored := func(spec manifest.Service) bool { return slices.Contains(restored, spec.Name) }
 	earlier, _ := v.Rendered(to.Release)
 	others := earlier
@@ -54,8 +54,8 @@ func (n *Node) findHoldsDespiteRestore(v *state.View, s *state.Stack, to state.A
 		}
 	}
 	isOfData := func(why state.Reason) bool { return slices.Contains(holdsOfRestoredData, why.ID) }
-	holds := slices.DeleteFunc(n.findRollbackHolds(v, &earlier), isOfData)
-	for _, why := range n.findRollbackHolds(v, &others) {
+	holds := slices.DeleteFunc(c.findRollbackHolds(v, &earlier), isOfData)
+	for _, why := range c.findRollbackHolds(v, &others) {
 		if isOfData(why) {
 			holds = append(holds, why)
 		}
