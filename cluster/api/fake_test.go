@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -39,7 +40,7 @@ type fake struct {
 
 var errUnset = errors.New("the test does not set this")
 
-func newFake() *fake { return &fake{state: state.New(), changed: make(chan struct{})} }
+func newFake() *fake { return &fake{state: statetest.New(), changed: make(chan struct{})} }
 
 func (f *fake) apply(t testing.TB, changes ...state.Change) {
 	t.Helper()

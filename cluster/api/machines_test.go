@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -58,7 +59,7 @@ func TestPlanShowsMachines(t *testing.T) {
 	for _, stack := range []string{"blog", "logs", "media"} {
 		steps = append(steps, plan.Step{Action: plan.ActCreate, Stack: stack})
 	}
-	p := PreviewOf(state.New().View(), b, steps)
+	p := PreviewOf(statetest.New().View(), b, steps)
 	for i, want := range []string{"Overlay networks stay cluster-wide: mesh.", "Routes stay cluster-wide: blog.test.", ": logs."} {
 		if len(p.Machines) != 3 || !strings.HasSuffix(p.Machines[i], want) {
 			t.Fatalf("notes are %q, want %q", p.Machines, want)

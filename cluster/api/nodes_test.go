@@ -4,12 +4,13 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
 // A machine that was set up anew has the name that it had. Who says that it is gone means the node that it was.
 func TestTwoNodesOfOneName(t *testing.T) {
-	s := state.New()
+	s := statetest.New()
 	if _, err := s.Try(s.View().At, []state.Item{{
 		state.Put("n1", 0, state.Node{Name: "alpha", Incarnation: 1}), state.Put("n2", 0, state.Node{Name: "alpha", Incarnation: 4, Gone: &state.Gone{Held: true}}),
 	}}); err != nil {

@@ -3,6 +3,7 @@ package worker
 import (
 	"testing"
 
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -17,7 +18,7 @@ func (l *lateLog) Settled() bool     { return l.isSettled }
 
 // A view from before the replica caught up may lack tasks, which would be reaped.
 func TestViewFromBeforeCatchingUpIsNotTrusted(t *testing.T) {
-	w := New(Config{Node: "n1", Log: &lateLog{oneLog: oneLog{state: state.New()}}})
+	w := New(Config{Node: "n1", Log: &lateLog{oneLog: oneLog{state: statetest.New()}}})
 	if w.readView(); !w.isBehind {
 		t.Error("the first view counts as current")
 	}

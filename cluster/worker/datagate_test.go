@@ -5,13 +5,14 @@ import (
 	"testing"
 
 	"github.com/gitopsd/gitopsd/cluster/runtime"
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 func TestImageVolumeHasOneHolder(t *testing.T) {
-	w, view := New(Config{}), state.New().View()
+	w, view := New(Config{}), statetest.New().View()
 	assign := func() (assigned []converge.Assignment) {
 		for gen, desired := range []state.Desired{state.DesiredStop, state.DesiredRun} {
 			id := state.TaskID("shop", "db", 1, gen)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -63,7 +64,7 @@ func TestDrainCommandThatFails(t *testing.T) {
 		{0, runtime.ErrPermanent, "run it"},
 	} {
 		r := &answering{code: c.code, err: c.err}
-		w := New(Config{Log: &oneLog{state: state.New()}, Runtime: r, Inspector: r, RunDir: t.TempDir()})
+		w := New(Config{Log: &oneLog{state: statetest.New()}, Runtime: r, Inspector: r, RunDir: t.TempDir()})
 		w.removeDrained(t.Context())
 		if r.stopped != 1 {
 			t.Errorf("exit code %d, %v: stopped %d times", c.code, c.err, r.stopped)
@@ -112,7 +113,7 @@ func TestDrainCommandOutlivesTheAgent(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		r := &answering{err: context.Canceled}
 		r.during = cancel // the agent ends
-		w := New(Config{Log: &oneLog{state: state.New()}, Runtime: r, Inspector: r, RunDir: dir})
+		w := New(Config{Log: &oneLog{state: statetest.New()}, Runtime: r, Inspector: r, RunDir: dir})
 		w.removeDrained(ctx)
 		switch {
 		case c.most == 0:
@@ -131,7 +132,7 @@ func TestDrainCommandRunsOnce(t *testing.T) {
 	r := &answering{stuck: runtime.ErrUnavailable}
 	dir := t.TempDir()
 	for range 2 {
-		w := New(Config{Log: &oneLog{state: state.New()}, Runtime: r, Inspector: r, RunDir: dir})
+		w := New(Config{Log: &oneLog{state: statetest.New()}, Runtime: r, Inspector: r, RunDir: dir})
 		w.removeDrained(t.Context())
 		r.stuck = nil
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/team"
@@ -35,7 +36,7 @@ func TestEveryPullUsesTheLoginOfItsStack(t *testing.T) {
 	owner := team.Scope{Source: "apps", Stack: "shop"}
 	task := state.Task{ID: "shop/web.1.1", Stack: "shop", Spec: "spec", Desired: state.DesiredRun}
 	spec := manifest.Service{Containers: []manifest.Container{{Name: "web", Image: "web:1"}}}
-	log := state.New()
+	log := statetest.New()
 	if _, err := log.Try(time.Now(), []state.Item{{
 		state.Set("shop", state.Stack{Name: "shop", Source: "apps"}), state.Set("spec", state.Spec{Service: spec}),
 		state.Set(task.ID, task), state.Set(task.ID, state.Report{Images: map[string]string{"web": "d1"}}),

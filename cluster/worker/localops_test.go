@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -14,7 +15,7 @@ func TestEndOfALocalStopResumesNoOutdatedTask(t *testing.T) {
 	}
 	for _, starter := range []string{"node", "server"} {
 		t.Run(starter, func(t *testing.T) {
-			log := state.New()
+			log := statetest.New()
 			put := func(changes ...state.Change) {
 				if _, err := log.Try(time.Unix(1, 0), []state.Item{changes}); err != nil {
 					t.Fatal(err)

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/gitopsd/gitopsd/cluster/keeper/tasklog"
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -25,7 +26,7 @@ func TestLogsOfRemovedTasksShareABudget(t *testing.T) {
 		"unshipped": {tasks: 4, kept: keepLogs + 1, size: limit, isUnshipped: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			log := &oneLog{state: state.New()}
+			log := &oneLog{state: statetest.New()}
 			web := manifest.Container{Name: "web", Logging: manifest.Logging{MaxSize: limit / 2, MaxFile: 2}}
 			err := log.Report(t.Context(), []state.Item{{
 				state.Set("shop", state.Stack{Name: "shop"}), state.Set("shop/web", state.Service{Target: "spec"}),

@@ -8,11 +8,12 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/status/journal"
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
 func TestLogsOfTheNewestIncidentsStay(t *testing.T) {
-	log := &oneLog{state: state.New()}
+	log := &oneLog{state: statetest.New()}
 	w := New(Config{Node: "n1", Log: log, LogDir: t.TempDir()})
 	item := state.Item{state.Set("shop", state.Stack{Name: "shop"})}
 	for gen := 1; gen <= 9; gen++ {

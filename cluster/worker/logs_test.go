@@ -8,12 +8,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
 // The logs of the newest tasks of a slot stay, and those of tasks that the newest failures of their stack name, however old they are.
 func TestLogsOfFailuresStay(t *testing.T) {
-	log := &oneLog{state: state.New()}
+	log := &oneLog{state: statetest.New()}
 	outcome := func(task string) state.Outcome {
 		return state.Outcome{Kind: state.RolledBack, Reason: state.Reason{ID: "task.exited", Message: task + ": exited with code 1"}}
 	}
@@ -38,7 +39,7 @@ func TestLogsOfFailuresStay(t *testing.T) {
 
 // A person may still want to know why a stack failed that is removed. In the end its logs go, and so do those of a removed service.
 func TestLogsOfRemovedStacksGo(t *testing.T) {
-	log := &oneLog{state: state.New()}
+	log := &oneLog{state: statetest.New()}
 	if err := log.Report(t.Context(), []state.Item{{
 		state.Set("shop", state.Stack{Name: "shop"}), state.Set("shop/web", state.Service{}),
 		state.Set("shrunk", state.Stack{Name: "shrunk"}),

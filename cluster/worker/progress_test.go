@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/runtime"
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -30,7 +31,7 @@ func TestStalledPullIsReportedAndCanceled(t *testing.T) {
 		{ID: catalog.ImageRegistry, Message: "timeout"}: {ID: catalog.ImageRegistry, Message: "timeout; now " + progress},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			w := New(Config{Log: &oneLog{state: state.New()}, Images: stalledRegistry{}})
+			w := New(Config{Log: &oneLog{state: statetest.New()}, Images: stalledRegistry{}})
 			a := &converge.Assignment{Task: state.Task{ID: "shop/web.1.1", Desired: state.DesiredRun}}
 			a.Spec.Containers = []manifest.Container{{Name: "web", Image: "web:1"}}
 			assigned := map[string]*converge.Assignment{a.ID: a}

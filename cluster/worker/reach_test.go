@@ -13,6 +13,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/network"
 	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -61,7 +62,7 @@ func (r *refusing) Attach(context.Context, network.Endpoint) (string, error) {
 
 // A network with the address of another node would cut this one off from it, from the first pass on.
 func TestNetworkDoesNotTakeTheAddressOfANode(t *testing.T) {
-	log := &oneLog{state: state.New()}
+	log := &oneLog{state: statetest.New()}
 	w := New(Config{Node: "n1", Network: &telling{}, Log: log})
 	if err := log.Report(t.Context(), []state.Item{
 		{state.Set("n2", state.Node{Name: "two", Addr: "192.168.7.2"})},
@@ -80,7 +81,7 @@ func TestNetworkDoesNotTakeTheAddressOfANode(t *testing.T) {
 
 // A task whose network could not be made says why, and not that the network is not there; once it can be made, the task starts.
 func TestTaskSaysWhyItsNetworkWasRefused(t *testing.T) {
-	log := &oneLog{state: state.New()}
+	log := &oneLog{state: statetest.New()}
 	nets := &refusing{why: errors.New("network shop_default: subnet 10.0.0.0/24 overlaps 10.0.0.1/16 of the host's eth0; give it another subnet")}
 	w := New(Config{Node: "n1", Network: nets, Log: log})
 	made := state.Network{Stack: "shop", Subnets: map[string]string{"n1": "10.0.0.0/24"}}
@@ -110,7 +111,7 @@ func TestTaskSaysWhyItsNetworkWasRefused(t *testing.T) {
 // A bridge that somebody deleted or changed is set right, although the log says nothing new of its network.
 func TestNetworksAreLookedAtAgain(t *testing.T) {
 	nets := &telling{}
-	w := New(Config{Node: "n1", Network: nets, Log: &oneLog{state: state.New()}})
+	w := New(Config{Node: "n1", Network: nets, Log: &oneLog{state: statetest.New()}})
 	w.networks["shop_default"], w.networks["blog_default"] = network.Network{ID: "shop_default"}, network.Network{ID: "blog_default"}
 	w.checkBridges(t.Context())
 	if want := []string{"blog_default", "shop_default"}; !slices.Equal(nets.made, want) {
@@ -121,7 +122,7 @@ func TestNetworksAreLookedAtAgain(t *testing.T) {
 // onNodes is a log of three nodes: n1 has shop/web.1, n2 has shop/web.2, shop/db.1 on an internal network, and blog/web.1, n3 has shop/web.3.
 func onNodes(t *testing.T) (*oneLog, func(...state.Change)) {
 	t.Helper()
-	log := &oneLog{state: state.New()}
+	log := &oneLog{state: statetest.New()}
 	put := func(changes ...state.Change) {
 		t.Helper()
 		for _, c := range changes {
@@ -304,7 +305,7 @@ func TestPeersAreToldWhenTheyChange(t *testing.T) {
 // A node that was removed while the agent was down must go, also when it was the last one; a machine that was always alone is told nothing.
 func TestPeersLeftFromAnEarlierRun(t *testing.T) {
 	for _, left := range []bool{true, false} {
-		log := &oneLog{state: state.New()}
+		log := &oneLog{state: statetest.New()}
 		nets := &telling{left: network.State{Peers: left}}
 		reaching(t, log, nets)
 		if (nets.calls == 1) != left || len(nets.peers) != 0 {

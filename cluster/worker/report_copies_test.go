@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -17,7 +18,7 @@ func (keeperWithCheckpoint) UnreportedCheckpoints() []state.Item {
 
 // A leader that knew of the failure, but not of the checkpoint, would advise a rollback without the data.
 func TestCheckpointIsReportedWithItsTask(t *testing.T) {
-	log := &oneLog{state: state.New()}
+	log := &oneLog{state: statetest.New()}
 	w := New(Config{Node: "n1", Log: log})
 	w.UseDataKeeper(keeperWithCheckpoint{})
 	var group sync.WaitGroup

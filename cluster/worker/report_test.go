@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -16,7 +17,7 @@ import (
 // After a time without a log there may be more to tell than an entry has room for: it goes in one after the other, and in order. Until the log takes it, nobody spins.
 func TestMuchToReport(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		log := &oneLog{state: state.New(), fail: errors.New("no quorum")}
+		log := &oneLog{state: statetest.New(), fail: errors.New("no quorum")}
 		w := New(Config{Node: "n1", Log: log})
 		reports := map[string]state.Report{}
 		for i := range state.KeepEvents {
@@ -54,7 +55,7 @@ func TestMuchToReport(t *testing.T) {
 // A node that starts without a quorum can report its tasks before it has registered its boot.
 func TestRunningTasksAreReportedAgainAfterTheBootIsRegistered(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		log := &oneLog{state: state.New()}
+		log := &oneLog{state: statetest.New()}
 		w := New(Config{Node: "n1", Log: log})
 		reports := map[string]state.Report{
 			"shop/web.1.1": {Node: "n1", Phase: state.PhaseRunning},
@@ -98,7 +99,7 @@ func TestAppliedSpecLeavesFinishedReports(t *testing.T) {
 		{state.PhaseRunning, state.PhaseComplete, "current"},
 		{state.PhaseFailed, state.PhaseRunning, "current"},
 	} {
-		w := New(Config{Node: "n1", Log: &oneLog{state: state.New()}})
+		w := New(Config{Node: "n1", Log: &oneLog{state: statetest.New()}})
 		task := state.Task{ID: "shop/job.1.1", Spec: "current"}
 		w.lastReports[task.ID] = state.Report{Phase: test.now}
 		w.reportAppliedSpecs(&state.View{Format: state.Format}, []converge.Assignment{{Task: task, Last: state.Report{Phase: test.last}}})

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/disk/volume"
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -57,7 +58,7 @@ func (l *oneLog) Report(_ context.Context, items []state.Item, events []state.Ev
 // What the log says is to go goes, the record last. An agent that could not tell the log, or was restarted before it could, begins again and says the same.
 func TestTheLogIsToldOfARemoval(t *testing.T) {
 	data := t.TempDir()
-	log := &oneLog{state: state.New()}
+	log := &oneLog{state: statetest.New()}
 	w := New(Config{Node: "n1", DataRoot: data, Log: log})
 	if err := volume.Make(data, "shop_db"); err != nil {
 		t.Fatal(err)
@@ -118,7 +119,7 @@ func TestTheLogIsToldOfARemoval(t *testing.T) {
 
 // A stack that comes back while its volumes are removed waits until they are gone.
 func TestNoTaskIsMadeInDataThatGo(t *testing.T) {
-	log := &oneLog{state: state.New()}
+	log := &oneLog{state: statetest.New()}
 	w := New(Config{Node: "n1", DataRoot: t.TempDir(), Log: log})
 	key := state.VolumeKey("n1", manifest.MountVolume, "shop_db")
 	spec := manifest.Service{Name: "db", Containers: []manifest.Container{{Mounts: []manifest.Mount{{Kind: manifest.MountVolume, Source: "shop_db"}}}}}

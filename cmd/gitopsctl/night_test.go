@@ -9,6 +9,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/fixtures/kit/golden"
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/fixtures/kit/wait"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -52,7 +53,7 @@ func serveNight(t *testing.T) string {
 		at := evening.Add(time.Duration(i) * time.Hour)
 		item = append(item, state.Set(state.EventKey(at, 0), state.Event{Time: at, Kind: kind}))
 	}
-	s := state.New()
+	s := statetest.New()
 	if _, err := s.Try(evening, []state.Item{item}); err != nil {
 		t.Fatal(err)
 	}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/fixtures/kit/scenario"
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/operate"
@@ -75,7 +76,7 @@ var revisions = map[string]string{
 }
 
 func newWorld(text string) (*world, error) {
-	w := &world{state: state.New(), changed: make(chan struct{}), done: map[string]api.Result{}, failing: map[string]error{}}
+	w := &world{state: statetest.New(), changed: make(chan struct{}), done: map[string]api.Result{}, failing: map[string]error{}}
 	var now []state.Item
 	into := &now
 	sc := bufio.NewScanner(strings.NewReader(text))

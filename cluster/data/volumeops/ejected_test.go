@@ -5,11 +5,12 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/data/workflow"
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
 func TestEjectedStackIsNotSavedRestoredOrMoved(t *testing.T) {
-	log := state.New()
+	log := statetest.New()
 	hold := state.Holds.Set("shop/user", state.Hold{IsEjected: true})
 	if _, err := log.Try(time.Time{}, []state.Item{{hold}}); err != nil {
 		t.Fatal(err)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -314,7 +315,7 @@ func TestStateBackupContinuesOnTheNewLeader(t *testing.T) {
 }
 
 func TestCheckDumpSize(t *testing.T) {
-	v := state.New().View()
+	v := statetest.New().View()
 	for _, tt := range []struct {
 		dump, disk int64
 		small      bool

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -21,7 +22,7 @@ func TestNothingToCompareWith(t *testing.T) {
 	t.Cleanup(srv.Close)
 	next := manifest.Service{Name: "web", Canary: []manifest.CanaryStep{{Weight: 20}, {Analysis: []manifest.Metric{
 		{Name: "errors", Prometheus: srv.URL, Query: "errors", Success: "<= 1.2 * stable", Count: 5, Timeout: manifest.Duration(time.Minute)}}}}}
-	facts := state.New()
+	facts := statetest.New()
 	put := func(changes ...state.Change) {
 		t.Helper()
 		if res, err := facts.Try(time.Unix(1, 0).UTC(), []state.Item{changes}); err != nil || len(res.Refused) > 0 {

@@ -5,12 +5,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
 // The tasks that get no requests in a blue-green rollout are not measured: with them each task would seem to need twice the memory, and the service would grow to its most.
 func TestScaledWithoutTasksAside(t *testing.T) {
-	s := state.New()
+	s := statetest.New()
 	items := []state.Item{{state.Put("shop/web", 0, state.Service{Target: "v2", Stable: "v1", Aside: []string{"v2"}})}}
 	for i, spec := range []string{"v1", "v2"} {
 		id := state.TaskID("shop", "web", 1, i+1)

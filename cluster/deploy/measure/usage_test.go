@@ -8,6 +8,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile/autoscale"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -50,7 +51,7 @@ func (resting) Stats(context.Context, string) (runtime.Stats, error) {
 
 // An init container has ended while its task runs: that it uses nothing then says nothing of what it takes, and a limit made of it would kill it at the next start.
 func TestUsageOfInitContainers(t *testing.T) {
-	facts := state.New()
+	facts := statetest.New()
 	spec := state.Spec{Service: manifest.Service{Name: "web", Containers: []manifest.Container{{Name: "web"}, {Name: "migrate", InitContainer: true}, {Name: "beside"}}}}
 	res, err := facts.Try(time.Unix(1, 0).UTC(), []state.Item{{state.Set("s", spec), state.Set("shop/web", state.Service{Target: "s"}),
 		state.Set("shop/web.1.1", state.Task{Stack: "shop", Service: "web", Slot: 1, Node: "n1", Spec: "s"}), state.Set("shop/web.1.1", state.Report{Phase: state.PhaseRunning})}})

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -32,7 +33,7 @@ func TestRepositoryTextStaysText(t *testing.T) {
 
 func TestOnlyPreviewsLoseTheirDataDirectories(t *testing.T) {
 	for source, want := range map[string]bool{"s": false, api.PreviewSource("s", 1): true} {
-		s, now := state.New(), time.Now()
+		s, now := statetest.New(), time.Now()
 		if _, err := s.Try(now, []state.Item{{
 			state.Set("a", state.Stack{Name: "a", Source: source, Removing: true, WithVolumes: true}),
 			state.Set("n/data/a/db", state.Volume{Name: "a/db", Kind: "data", Stack: "a", Node: "n", Own: true}),
@@ -58,7 +59,7 @@ func TestFairShare(t *testing.T) {
 }
 
 func TestListRespectsScope(t *testing.T) {
-	s := state.New()
+	s := statetest.New()
 	if _, err := s.Try(time.Now(), []state.Item{{
 		records.Set("s#1", record{PullRequest: api.PullRequest{Number: 1, Stacks: []string{"a", "b"}}}),
 		records.Set("s#2", record{PullRequest: api.PullRequest{Number: 2}}),

@@ -12,6 +12,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/cluster/control/vault"
 	"github.com/gitopsd/gitopsd/cluster/deploy/forge"
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -59,7 +60,7 @@ type roundTest struct {
 
 // newRoundTest returns a reviewer with the pull requests a, b and c, whose heads it knows.
 func newRoundTest(t *testing.T) roundTest {
-	c := &slowCluster{movingBase: &movingBase{log: state.New()}, wakeups: make(chan struct{}, 1)}
+	c := &slowCluster{movingBase: &movingBase{log: statetest.New()}, wakeups: make(chan struct{}, 1)}
 	if err := c.see("base"); err != nil {
 		t.Fatal(err)
 	}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -21,7 +22,7 @@ func TestOnlyUnprotectedScrapePortsAreExposed(t *testing.T) {
 		"internal network":  {network: state.Network{Internal: true}},
 		"network policy":    {allow: &manifest.Allow{Ingress: &manifest.AllowList{}}},
 	} {
-		s := state.New()
+		s := statetest.New()
 		command, err := state.Encode(state.Command{Items: []state.Item{
 			{state.Set("n1", state.Node{}), state.Set("n2", c.peer), state.Set("net", c.network)},
 		}})

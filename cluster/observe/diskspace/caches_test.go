@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile/builds"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -13,7 +14,7 @@ import (
 func TestPruningSparesTheCacheOfARunningBuild(t *testing.T) {
 	n, _ := newNode(t, 1)
 	n.ID, n.BuildDir = "here", t.TempDir()
-	log := state.New()
+	log := statetest.New()
 	entry, err := state.Encode(state.Command{At: time.Now(), Items: []state.Item{{
 		builds.Builds.Set("busy/1", builds.Build{Phase: builds.BuildRunning, Node: "here"}),
 		builds.Builds.Set("elsewhere/1", builds.Build{Phase: builds.BuildRunning, Node: "there"}),

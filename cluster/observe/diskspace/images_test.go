@@ -12,6 +12,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/cluster/runtime"
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -47,7 +48,7 @@ func newNode(t *testing.T, history int) (*node, *fakeStore) {
 		changes = append(changes, state.Set(v, state.Release{Services: map[string]string{"web": v}}),
 			state.Set(v+"/web", state.Image{Digest: v}))
 	}
-	log := state.New()
+	log := statetest.New()
 	entry, err := state.Encode(state.Command{At: time.Now(), Items: []state.Item{changes}})
 	if err == nil {
 		_, err = log.Apply(1, 1, entry)

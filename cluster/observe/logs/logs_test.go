@@ -5,11 +5,12 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
 func TestLogOnAnUnreachableNodeIsNotCalledEmpty(t *testing.T) {
-	s := state.New()
+	s := statetest.New()
 	if _, err := s.Try(time.Unix(1e9, 0), []state.Item{{
 		state.Set("n1", state.Node{Name: "one"}), state.Set("n2", state.Node{Name: "two", Gone: &state.Gone{}}),
 		state.Set("shop/db.1.1", state.Task{Stack: "shop", Service: "db", Node: "n2"}),

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/fixtures/sim"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -42,7 +43,7 @@ func (r *receiver) playBackups(story string) string {
 		}
 		for second := minute * 60; second < (minute+1)*60; second += 10 {
 			e.Now = time.Unix(1e9+int64(second), 0)
-			for _, n := range r.step(state.New().View(), e) {
+			for _, n := range r.step(statetest.New().View(), e) {
 				got = append(got, fmt.Sprintf("%ds %s:%s", second, n.Stack, strings.Replace(n.Kind, kindBackup, n.Reason, 1)))
 			}
 		}
@@ -160,7 +161,7 @@ func TestRecoveryHasTheTrueTimes(t *testing.T) {
 func TestCombinedMessageLeadsWithItsWorstOutage(t *testing.T) {
 	deployed := notification{ID: "1", Stack: "mqtt", Title: "mqtt: deployed", Severity: api.NotifySeverityInfo}
 	undone := notification{ID: "2", Stack: "wiki", Title: "wiki: rolled back", Severity: api.NotifySeverityError}
-	down := (&receiver{to: atOnce}).step(state.New().View(), shopWith("web", time.Unix(1e9, 0)))[0]
+	down := (&receiver{to: atOnce}).step(statetest.New().View(), shopWith("web", time.Unix(1e9, 0)))[0]
 	back := notification{ID: "3", Stack: "shop", Title: "shop/web is back", Severity: api.NotifySeverityInfo}
 	for _, c := range []struct {
 		batch        []notification
@@ -192,7 +193,7 @@ func TestBlockByPolicyNamesItsCommit(t *testing.T) {
 		stack := state.Stack{Name: "shop", Source: "apps", Applied: &state.Applied{Release: "running"}}
 		stack.Wanted = state.Wanted{Release: c.release, Decision: state.DecisionBlocked, Verdict: state.Verdict{Deny: true}}
 		stack.Wanted.Revision.Commit = "own"
-		s, now := state.New(), time.Unix(1e9, 0)
+		s, now := statetest.New(), time.Unix(1e9, 0)
 		_, err := s.Try(now.Add(-c.age), []state.Item{{state.Set("rules", rules), state.Set("apps", state.Source{Name: "apps"})}})
 		_, stackErr := s.Try(now, []state.Item{{state.Set("shop", stack)}})
 		if err = errors.Join(err, stackErr); err != nil {

@@ -14,6 +14,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/observe/alerting"
 	"github.com/gitopsd/gitopsd/cluster/status/explain"
 	"github.com/gitopsd/gitopsd/fixtures/kit/golden"
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -52,7 +53,7 @@ func TestClassification(t *testing.T) {
 
 // classify returns a line for each kind, and for each run of its severities with one result.
 func classify(id string) (lines []string) {
-	v := state.New().View()
+	v := statetest.New().View()
 	for _, kind := range []api.ConcernKind{
 		api.ConcernNode, api.ConcernCluster, api.ConcernSource, api.ConcernService, api.ConcernDeployment,
 		api.ConcernRollback, api.ConcernDrift, api.ConcernFeature,

@@ -12,6 +12,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/fixtures/kit/golden"
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/fixtures/sim"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -26,7 +27,7 @@ func replay(t *testing.T, frames []sim.Frame, stacks ...string) []notification {
 func replayWithNotices(t *testing.T, frames []sim.Frame, notices []api.Notice, settings api.NotifySettings) (received []notification) {
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(time.Until(frames[0].Time))
-		c := &testCluster{t: t, state: state.New(), changed: make(chan struct{})}
+		c := &testCluster{t: t, state: statetest.New(), changed: make(chan struct{})}
 		frame := frames[0]
 		d := dispatcher{State: c}
 		d.observe = func(*state.View) (o *observation) {

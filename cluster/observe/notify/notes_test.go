@@ -5,12 +5,13 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
 // keepNotices shows a receiver a healthy stack with some notices for five minutes, and returns what it gets.
 func (r *receiver) keepNotices(start time.Time, notices ...api.Notice) (sent []notification) {
-	v := state.New().View()
+	v := statetest.New().View()
 	for after := time.Duration(0); after < 5*time.Minute; after += 10 * time.Second {
 		e := shopWith("well", start.Add(after))
 		e.Notices = notices

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -17,7 +18,7 @@ func TestPartialDeploymentsSaySo(t *testing.T) {
 		History: []state.Outcome{{Kind: state.RolledBack, Working: "mixed", Ended: start}},
 	}
 	stack.History[0].Revision.Commit = "c2000000"
-	list := outcomes(state.New().View(), stack, api.Verdict{Progress: api.Progress{LeftOut: "the stopped service web"}})
+	list := outcomes(statetest.New().View(), stack, api.Verdict{Progress: api.Progress{LeftOut: "the stopped service web"}})
 	if len(list) != 2 || list[0].Title != "shop: partly rolled back c2000000" ||
 		list[1].Message != "Finished in 1s.\nLeft out: the stopped service web." {
 		t.Errorf("got %+v", list)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/fixtures/sim"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -18,7 +19,7 @@ import (
 // conditions of [shopWith], or a change of the log.
 func (r *receiver) play(t *testing.T, story string) string {
 	const tick = 2 * time.Second
-	s, start := state.New(), time.Unix(1e9, 0)
+	s, start := statetest.New(), time.Unix(1e9, 0)
 	now := start
 	var got []string
 	var dbStarted time.Time
@@ -181,7 +182,7 @@ func TestRequestedRollbacksDoNotRing(t *testing.T) {
 		kindDeployed:   {Outcome: state.Outcome{Kind: state.Deployed, Ended: ended}, Pinned: &state.Reason{ID: catalog.StackPinned}},
 	} {
 		s.Applied = &state.Applied{}
-		n := outcomes(state.New().View(), s, api.Verdict{})[0].notification
+		n := outcomes(statetest.New().View(), s, api.Verdict{})[0].notification
 		if m := (message{Notifications: []notification{n}}); n.Kind != kind || m.urgency() > 0 || !strings.HasSuffix(n.Title, "as requested") {
 			t.Errorf("got %+v", n)
 		}
@@ -269,7 +270,7 @@ func TestFailingContainerOfAReadyTaskIsSent(t *testing.T) {
 	e.Stacks[0].Services = []status.ServiceStatus{{
 		Name: "vpn", Health: status.Degraded, Desired: 1, Ready: 1, Reason: why, Tasks: []status.TaskStatus{{Report: report}},
 	}}
-	if sent := (&receiver{to: atOnce}).step(state.New().View(), e); len(sent) != 1 {
+	if sent := (&receiver{to: atOnce}).step(statetest.New().View(), e); len(sent) != 1 {
 		t.Errorf("sent %+v", sent)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -15,7 +16,7 @@ func TestOnlyALoosenedPolicyIsSent(t *testing.T) {
 		event := state.Event{Kind: state.EventPolicy, Source: "rules", Reason: state.Reason{ID: id, Message: "Exempts shop"}}
 		item = append(item, state.Set(state.EventKey(now, i), event))
 	}
-	s := state.New()
+	s := statetest.New()
 	data, err := state.Encode(state.Command{At: now, Items: []state.Item{item}})
 	if err == nil {
 		_, err = s.Apply(1, 1, data)

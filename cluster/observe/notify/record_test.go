@@ -15,6 +15,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/cluster/observe/alerting"
 	"github.com/gitopsd/gitopsd/cluster/status/journal"
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -191,7 +192,7 @@ func recordStory(t *testing.T, s *state.State, now time.Time, story ...string) t
 }
 
 func TestTrimmedTimeIsNotGreen(t *testing.T) {
-	s, now := state.New(), time.Unix(1e9, 0).UTC()
+	s, now := statetest.New(), time.Unix(1e9, 0).UTC()
 	var ends []time.Time
 	for range maxOfStack + 2 {
 		now = recordStory(t, s, now, "well", "db", "well")
@@ -205,7 +206,7 @@ func TestTrimmedTimeIsNotGreen(t *testing.T) {
 }
 
 func TestStandstillWithoutABootIsGray(t *testing.T) {
-	s, start := state.New(), time.Unix(1e9, 0).UTC()
+	s, start := statetest.New(), time.Unix(1e9, 0).UTC()
 	put := func(logTime time.Time, e state.Event) {
 		if _, err := s.Try(logTime, []state.Item{{nodeBack, state.Set(state.EventKey(logTime, 0), e)}}); err != nil {
 			t.Fatal(err)
@@ -246,7 +247,7 @@ func TestOnlyTheSameCauseJoinsAnIncident(t *testing.T) {
 		"oom well exited well":    "task.oom x1 60s, task.exited x1 60s",
 		"errors well exited well": "route.errors x1 60s, task.exited x1 60s",
 	} {
-		s := state.New()
+		s := statetest.New()
 		recordStory(t, s, time.Unix(1e9, 0).UTC(), strings.Fields(story)...)
 		if got := describeRecord(s); got != want {
 			t.Errorf("%s: recorded %s, want %s", story, got, want)
@@ -255,7 +256,7 @@ func TestOnlyTheSameCauseJoinsAnIncident(t *testing.T) {
 }
 
 func TestPowerCutOfOneOfSeveralNodesIsAnOutage(t *testing.T) {
-	s, start := state.New(), time.Unix(1e9, 0).UTC()
+	s, start := statetest.New(), time.Unix(1e9, 0).UTC()
 	put := func(logTime time.Time, changes ...state.Change) {
 		if _, err := s.Try(logTime, []state.Item{changes}); err != nil {
 			t.Fatal(err)
@@ -294,7 +295,7 @@ func recordAlert(r *recording, now time.Time, c api.Concern) {
 }
 
 func newRecording(now time.Time) *recording {
-	v := state.New().View()
+	v := statetest.New().View()
 	return &recording{observation: observe(v, shopWith("well", now), now), stored: v, view: v}
 }
 

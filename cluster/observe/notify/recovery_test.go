@@ -8,6 +8,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/observe/alerting"
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
@@ -172,7 +173,7 @@ func TestEachCauseIsSentOnceAndEndsOnlyWithEvidence(t *testing.T) {
 		var got []string
 		for i, conditions := range strings.Fields(minutes) {
 			var kinds []string
-			for _, n := range r.receive(state.New().View(), shopWith(conditions, time.Unix(1e9+60*int64(i), 0))) {
+			for _, n := range r.receive(statetest.New().View(), shopWith(conditions, time.Unix(1e9+60*int64(i), 0))) {
 				kinds = append(kinds, n.Kind)
 				if n.Kind == kindRecovered && n.Reason == api.ReasonSiteUnproven && !strings.Contains(n.Title, "shop.test") {
 					t.Errorf("%s: %q names no site", minutes, n.Title)
@@ -200,7 +201,7 @@ func TestOpenAlertHidesNoLaterOutage(t *testing.T) {
 		r := receiver{to: atOnce}
 		outages := 0
 		for i, conditions := range strings.Fields(minutes) {
-			for _, n := range r.receive(state.New().View(), shopWith(conditions, time.Unix(1e9+60*int64(i), 0))) {
+			for _, n := range r.receive(statetest.New().View(), shopWith(conditions, time.Unix(1e9+60*int64(i), 0))) {
 				if n.Kind == kindDegraded && n.Reason != api.ReasonStopped {
 					outages++
 				}
@@ -216,7 +217,7 @@ func TestUpgradeDoesNotResolveTheNoteOfAnOutsideUpstream(t *testing.T) {
 	n := notification{Kind: kindNotice, Stack: "shop", Reason: api.ReasonSiteUnproven, Title: "a site is not known to work"}
 	open := &problem{notification: n, Recovery: "Resolved: " + n.Title}
 	r := receiver{atOnce, Progress{map[string]topic{"notice/site.unproven/shop": {Open: open}}}}
-	if sent := r.receive(state.New().View(), shopWith("outside", time.Now())); len(sent) > 0 {
+	if sent := r.receive(statetest.New().View(), shopWith("outside", time.Now())); len(sent) > 0 {
 		t.Errorf("sent %+v", sent)
 	}
 }

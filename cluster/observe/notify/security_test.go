@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -12,7 +13,7 @@ import (
 func TestSecurityEventsAreSentOnce(t *testing.T) {
 	now := plan.Now{Log: time.Unix(100, 0), Wall: time.Unix(100, 0)}
 	event := state.Event{Kind: api.EventSecurity, Stack: "shop", Service: "web", Reason: state.Reason{ID: "image.vulnerable"}}
-	s := state.New()
+	s := statetest.New()
 	data, err := state.Encode(state.Command{At: now.Log, Items: []state.Item{{state.Set(state.EventKey(now.Log, 0), event)}}})
 	if err == nil {
 		_, err = s.Apply(1, 1, data)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -17,7 +18,7 @@ func TestExpiryIsSentAfterItsWarning(t *testing.T) {
 		now = now.Add(time.Minute)
 		e := shopWith("well", now)
 		e.Stacks[0].Sites[0].Certificate.Status = status
-		for _, n := range r.receive(state.New().View(), e) {
+		for _, n := range r.receive(statetest.New().View(), e) {
 			got = append(got, n.Severity)
 		}
 	}
@@ -35,7 +36,7 @@ func TestHungProxyIsOneAlarm(t *testing.T) {
 		e.Stacks[0].Sites[0].IsProxyHung = conditions == "errors"
 		e.Stacks[1].Outcome = e.Stacks[0].Outcome
 		e.Stacks[1].Health = e.Stacks[0].Health
-		for _, n := range r.receive(state.New().View(), e) {
+		for _, n := range r.receive(statetest.New().View(), e) {
 			got = append(got, n.Stack+" "+n.Kind)
 		}
 	}
@@ -63,7 +64,7 @@ func TestEachExpiredCertificateIsSentOnce(t *testing.T) {
 			site.URL, site.Certificate = host, certificates[host]
 			e.Stacks[0].Sites = append(e.Stacks[0].Sites, site)
 		}
-		for _, n := range r.receive(state.New().View(), e) {
+		for _, n := range r.receive(statetest.New().View(), e) {
 			got = append(got, n.Title)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -17,7 +18,7 @@ func TestUnservedDockerCallIsNotSent(t *testing.T) {
 		e := shopWith("well", time.Unix(1e9, 0))
 		e.Notices = []api.Notice{{Stack: "shop", Severity: c.severity, Reason: state.Reason{ID: c.reason, Message: "a call failed"}}}
 		r := receiver{to: atOnce}
-		if sent := r.receive(state.New().View(), e); len(sent) != c.sent {
+		if sent := r.receive(statetest.New().View(), e); len(sent) != c.sent {
 			t.Errorf("%s: sent %+v", c.reason, sent)
 		}
 	}

@@ -6,12 +6,13 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
 func TestEachLowDiskHasItsOwnNotice(t *testing.T) {
-	log := &testLog{state: state.New()}
+	log := &testLog{state: statetest.New()}
 	if _, err := log.Propose(t.Context(), state.Command{Items: []state.Item{{state.Set("n1", state.Node{Name: "alpha"})}}}); err != nil {
 		t.Fatal(err)
 	}

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/team"
 )
@@ -15,7 +16,7 @@ func TestMisspelledSourceIsReported(t *testing.T) {
 		for name := range strings.FieldsSeq(entries) {
 			settings.Sources[name] = team.Limits{}
 		}
-		log := state.New()
+		log := statetest.New()
 		if _, err := log.Try(time.Now(), []state.Item{{
 			team.Published.Set("", settings), state.Set("shop", state.Source{}), state.Set("shop#1", state.Source{}),
 			state.Set("rules", state.Source{Policy: true}),

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/team"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -11,7 +12,7 @@ import (
 
 func TestUnknownUsageStaysUnknown(t *testing.T) {
 	spec := manifest.Service{Containers: []manifest.Container{{Resources: manifest.Resources{ReserveCPU: 5e8}}}}
-	empty := state.New().View()
+	empty := statetest.New().View()
 	fork := state.Fork(empty)
 	if _, err := fork.Try(empty.At, []state.Item{{
 		team.Published.Set("", team.Settings{Prices: team.Prices{CPU: 10, Memory: 4}}),

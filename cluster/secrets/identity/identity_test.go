@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -22,7 +23,7 @@ func TestNodeGetsOnlyTheTokensOfItsOwnLiveTasks(t *testing.T) {
 	for id, stack := range map[string]string{"shop/web.1.1": "shop", "shop/web.2.1": "shop", "shop-pr-1/web.1.1": "shop-pr-1"} {
 		item = append(item, state.Set(id, state.Task{ID: id, Stack: stack, Service: "web", Node: "n1", Spec: "spec"}))
 	}
-	now, fork := time.Unix(1e9, 0), state.Fork(state.New().View())
+	now, fork := time.Unix(1e9, 0), state.Fork(statetest.New().View())
 	if _, err := fork.Try(now, []state.Item{item}); err != nil {
 		t.Fatal(err)
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/cluster/control/vault"
 	"github.com/gitopsd/gitopsd/cluster/store/seal"
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -65,7 +66,7 @@ func (w *world) must(err error) {
 }
 
 func newWorld(t *testing.T) *world {
-	w := &world{t: t, state: state.New()}
+	w := &world{t: t, state: statetest.New()}
 	w.body.Store(`{"PASSWORD": "first"}`)
 	server := httptest.NewServer(http.HandlerFunc(func(out http.ResponseWriter, _ *http.Request) {
 		io.WriteString(out, w.body.Load().(string))

@@ -6,12 +6,13 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 func viewOf(t *testing.T, changes ...state.Change) *state.View {
-	s := state.New()
+	s := statetest.New()
 	if _, err := s.Try(time.Time{}, []state.Item{changes}); err != nil {
 		t.Fatal(err)
 	}

@@ -6,12 +6,13 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
 func TestMisspelledRuleIsReported(t *testing.T) {
-	log := state.New()
+	log := statetest.New()
 	if _, err := log.Try(time.Now(), []state.Item{{
 		admission.NodeRules.Set("", policy.NodeRules{
 			Programs: map[string]policy.ProgramRule{"shop/web": {}, "shop/wbe": {}, "shpo/web": {}},

@@ -8,6 +8,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -31,7 +32,7 @@ func (r *restarted) Consistent(context.Context) error {
 
 func heldBy(t *testing.T, node string) *state.View {
 	const addr = "192.0.2.1"
-	log := state.New()
+	log := statetest.New()
 	if _, err := log.Try(time.Now(), []state.Item{{
 		state.Set(node, state.Node{Name: node}),
 		leases.Set(addr, lease{AddressSpec: api.AddressSpec{Address: addr}, Holder: node, Epoch: 1, Taken: time.Now()}),

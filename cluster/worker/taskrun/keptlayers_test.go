@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/gitopsd/gitopsd/cluster/runtime"
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -19,7 +20,7 @@ func (slowRemover) Get(context.Context, string) (runtime.Container, error) {
 
 func TestWaitForTheFilesOfAStoppingTaskIsNoFault(t *testing.T) {
 	j := mounter(t, manifest.Service{})
-	j.cfg.Log = fixedView{view: state.New().View()}
+	j.cfg.Log = fixedView{view: statetest.New().View()}
 	j.cfg.Runtime = slowRemover{}
 	j.Task.Gen = 2
 	isFree, err := j.canTakeOver(t.Context(), "layer", &layerRecord{ID: "old"})

@@ -4,8 +4,8 @@ import (
 	"testing"
 
 	"github.com/gitopsd/gitopsd/cluster/runtime"
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
-	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -33,7 +33,7 @@ func TestWhoMayShareAShim(t *testing.T) {
 		"no local disk":    {func(j *Job) { mount(j, runtime.HostMount{Type: "bind", Source: "/proc/sys"}) }, ""},
 	} {
 		mounts = []runtime.HostMount{{Type: "tmpfs"}, {Type: "bind", Source: "/run/gitopsd/tasks/web/etc/hosts"}}
-		j := &Job{Host: NewHost(Config{RunDir: "/run/gitopsd", Log: fixedView{view: state.New().View()}}), Source: "home"}
+		j := &Job{Host: NewHost(Config{RunDir: "/run/gitopsd", Log: fixedView{view: statetest.New().View()}}), Source: "home"}
 		j.Task.Stack = "shop"
 		j.Task.Spec = manifest.Service{
 			Name: "web", Restart: manifest.RestartPolicy{Condition: manifest.RestartAny},

@@ -24,6 +24,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
 	"github.com/gitopsd/gitopsd/fixtures/kit/repo"
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/fixtures/kit/wait"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -291,7 +292,7 @@ func (f *follower) Operate(_ context.Context, op api.Operation) (api.Result, err
 
 // A push that is told to a node that does not lead reaches the one that does, for the sources that it is of. Many while that one looks are one more.
 func TestWebhookOfAFollower(t *testing.T) {
-	facts := state.New()
+	facts := statetest.New()
 	if res, err := facts.Try(time.Unix(1, 0).UTC(), []state.Item{{
 		state.Set("shop", state.Source{Name: "shop", URL: "https://git.example.org/acme/shop.git"}), state.Set("blog", state.Source{Name: "blog", URL: "https://git.example.org/acme/blog.git"}),
 	}}); err != nil || len(res.Refused) > 0 {
