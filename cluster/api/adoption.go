@@ -78,7 +78,7 @@ type Layout struct {
 	Current    bool                       `json:"current"`
 	DependsOn  []string                   `json:"dependsOn,omitempty"`
 	Containers map[string]ContainerLayout `json:"containers,omitempty"` // by Compose service
-	// KeepsHostnames reports whether all nodes honor [AdoptedData.Hostnames].
+	// KeepsHostnames is always set. Without it, gitopsctl 0.11.0 sends no [AdoptedData.Hostnames].
 	KeepsHostnames bool `json:"keepsHostnames,omitempty"`
 	// Networks has the stack's networks by name, each with the subnet that a new task would get.
 	Networks map[string]manifest.Network `json:"networks,omitempty"`

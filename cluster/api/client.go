@@ -193,16 +193,14 @@ func (q EventQuery) params() url.Values {
 // WatchEvents calls each for the stored events and then for new ones, until ctx ends or each fails.
 func (c *Client) WatchEvents(ctx context.Context, q EventQuery, each func(EventInfo) error) error {
 	q.Watch = true
-	// Older daemons read only the header, and expect an event key in it.
-	key := q.After[strings.IndexByte(q.After, ':')+1:]
-	return c.follow(ctx, "/v1/events", q.params(), key, func(_ string, data []byte) error {
+	return c.follow(ctx, "/v1/events", q.params(), func(_ string, data []byte) error {
 		return with(data, each)
 	})
 }
 
 // WatchChanges calls each at once and after every change of the cluster state, until ctx ends or each fails.
 func (c *Client) WatchChanges(ctx context.Context, each func(Change) error) error {
-	return c.follow(ctx, "/v1/changes", nil, "", func(_ string, data []byte) error { return with(data, each) })
+	return c.follow(ctx, "/v1/changes", nil, func(_ string, data []byte) error { return with(data, each) })
 }
 
 // WatchProgress follows a stack, or all stacks of a source, from the index in a sync's Result until they finish. It
@@ -211,7 +209,7 @@ func (c *Client) WatchProgress(ctx context.Context, source, stack string, after 
 	var ends []Progress
 	finished := false
 	q := params("source", source, "stack", stack, "after", strconv.FormatUint(after, 10))
-	err := c.follow(ctx, "/v1/progress", q, "", func(event string, data []byte) error {
+	err := c.follow(ctx, "/v1/progress", q, func(event string, data []byte) error {
 		if event == "done" {
 			finished = true
 			return json.Unmarshal(data, &ends)
@@ -248,7 +246,7 @@ func (c *Client) Logs(ctx context.Context, q LogQuery, each func(LogLine) error)
 		case rec.Error != nil:
 			rec.Error.Kind = rec.Kind
 			return rec.Error
-		case rec.LogLine != nil && (q.Until.IsZero() || !rec.Time.After(q.Until)): // an older daemon ignores it
+		case rec.LogLine != nil:
 			if err := each(*rec.LogLine); err != nil {
 				return err
 			}
@@ -465,14 +463,9 @@ func (c *Client) unreachable(ctx context.Context, err error) error {
 // maxEvent bounds one server-sent event, in bytes.
 const maxEvent = 4 << 20
 
-// follow reads server-sent events, after the given ID if any, until ctx ends, each fails or the daemon closes the
-// stream.
-func (c *Client) follow(ctx context.Context, path string, q url.Values, after string, each func(event string, data []byte) error) error {
-	header := http.Header{"Accept": {"text/event-stream"}}
-	if after != "" {
-		header["Last-Event-ID"] = []string{after}
-	}
-	resp, err := c.do(ctx, "GET", path, q, nil, header)
+// follow reads server-sent events until ctx ends, each fails or the daemon closes the stream.
+func (c *Client) follow(ctx context.Context, path string, q url.Values, each func(event string, data []byte) error) error {
+	resp, err := c.do(ctx, "GET", path, q, nil, http.Header{"Accept": {"text/event-stream"}})
 	if err != nil {
 		return err
 	}

@@ -147,15 +147,6 @@ func TestRestartCountsAsAnUpdate(t *testing.T) {
 	}
 }
 
-func TestOlderDaemonsFailTheSameWay(t *testing.T) {
-	b := newConcernBackend(t, []state.Change{state.Set("shop/web.1.1", state.Report{Node: "alpha", Phase: state.PhaseFailed})}, nil)
-	st, err := api.NewReader(b, nil, api.Caller{Role: api.RoleViewer}).Status("")
-	isSame := func(a, b api.Concern) bool { return a.Severity == b.Severity && a.Sentence() == b.Sentence() }
-	if got := api.OlderConcerns(st, ""); err != nil || len(got) != 1 || !slices.EqualFunc(got, st.Concerns, isSame) {
-		t.Errorf("got %+v, %v; want %+v", got, err, st.Concerns)
-	}
-}
-
 func TestCausesFoldOnlyWhatFollows(t *testing.T) {
 	down := func(name string, why state.Reason, node string) status.ServiceStatus {
 		task := status.TaskStatus{NodeName: node, Report: state.Report{Phase: state.PhaseWaiting, Reason: why}}

@@ -102,7 +102,7 @@ func missingIn(stack status.StackStatus) []string {
 // maxNamedMissing limits the names in the message of ReasonStackMissing.
 const maxNamedMissing = 10
 
-// addConcerns fills in the concerns of a status, and the outages and notices that older clients read.
+// addConcerns fills in the concerns of a status, and the outages and notices that repeat some of them.
 func (r Reader) addConcerns(v *state.View, st *Status, isOneStack bool) {
 	q := quorumOf(v, r.backend)
 	if self, ok := r.backend.(LocalNode); ok && q.leader == "" {

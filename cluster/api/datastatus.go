@@ -12,10 +12,7 @@ import (
 var (
 	ListDataStatus = newEndpoint[StackQuery, []DataStatus](
 		"GET /v1/volumes/status", RoleViewer, stackScope, "List all data with its size and its last good backup")
-	// NodeMountChanges reports for each change whether it leaves no files behind.
-	NodeMountChanges = newEndpoint[MountChanges, []bool](
-		"POST /v1/node/mount-changes", roleNode, clusterScope, "Check whether changed mounts leave files behind")
-	// NodeMountFindings is [NodeMountChanges] with the paths that a user needs to know.
+	// NodeMountFindings reports for each change whether it leaves files behind, and where.
 	NodeMountFindings = newEndpoint[MountChanges, []data.MountFinding](
 		"POST /v1/node/mount-findings", roleNode, clusterScope, "Compare the files of changed mounts")
 	// NodeHostPaths reports what a node has at host paths, and whether it has devices and IP addresses.
@@ -51,7 +48,7 @@ type DataStatus struct {
 	LastBackup time.Time `json:"lastBackup,omitzero"`
 }
 
-// MountChanges is the input of [NodeMountChanges] and [NodeMountFindings].
+// MountChanges is the input of [NodeMountFindings].
 type MountChanges struct {
 	Source  string             `json:"source"`
 	Changes []data.MountChange `json:"changes"`

@@ -22,7 +22,7 @@ type EventQuery struct {
 	Since time.Time // zero = no limit
 	Tail  int       // only this many of the newest stored events; -1 = all
 	Watch bool      // also stream new events
-	After string    // resume after this EventInfo.Cursor, Raft index or EventInfo.Key; empty = from the start
+	After string    // resume after this EventInfo.Cursor or Raft index; empty = from the start
 }
 
 // matches reports whether the query selects an event.
@@ -47,8 +47,8 @@ const ReasonEventGap = "events.gap"
 // Cursor returns the position of the event in the stream, for [EventQuery.After]. It is valid on
 // every node.
 func (e EventInfo) Cursor() string {
-	if e.Index == 0 { // from an older daemon
-		return e.Key
+	if e.Index == 0 { // an EventGap
+		return ""
 	}
 	return fmt.Sprintf("%d:%s", e.Index, e.Key)
 }
@@ -56,18 +56,13 @@ func (e EventInfo) Cursor() string {
 // eventCursor is a position in commit order. Event keys alone cannot serve as one: they are
 // timestamps taken before the proposal, so an event can commit after one with a greater key.
 type eventCursor struct {
-	index  uint64
-	key    string // within the entry; empty = after all its events
-	legacy bool   // the client gave only a key; index is 0 if that event no longer exists
+	index uint64
+	key   string // within the entry; empty = after all its events
 }
 
-func parseCursor(v *state.View, text string) (eventCursor, error) {
+func parseCursor(text string) (eventCursor, error) {
 	if text == "" {
 		return eventCursor{}, nil
-	}
-	if _, isKey := state.EventTime(text); isKey && strings.Contains(text, ".") {
-		e, _ := v.Events.Get(text)
-		return eventCursor{index: e.Version, key: text, legacy: true}, nil
 	}
 	number, key, _ := strings.Cut(text, ":")
 	index, err := strconv.ParseUint(number, 10, 64)
@@ -80,9 +75,6 @@ func parseCursor(v *state.View, text string) (eventCursor, error) {
 
 // precedes reports whether an event comes after the cursor.
 func (c eventCursor) precedes(index uint64, key string) bool {
-	if c.legacy {
-		return key > c.key || (c.index > 0 && index > c.index)
-	}
 	if index == c.index {
 		return c.key != "" && key > c.key
 	}
@@ -151,7 +143,7 @@ func (r Reader) eventsIn(v *state.View, q EventQuery) ([]EventInfo, error) {
 			return nil, r.caller.noStack(v, q.Stack)
 		}
 	}
-	after, err := parseCursor(v, q.After)
+	after, err := parseCursor(q.After)
 	if err != nil {
 		return nil, err
 	}
@@ -168,7 +160,7 @@ func parseEventQuery(r *http.Request) (q EventQuery, err error) {
 		After: cmp.Or(r.Header.Get("Last-Event-ID"), r.FormValue("after")),
 	}
 	if _, key, ok := strings.Cut(r.FormValue("after"), ":"); ok && key == q.After {
-		q.After = r.FormValue("after") // the header repeats the key for older daemons
+		q.After = r.FormValue("after") // gitopsctl 0.11.0 repeats the key in the header
 	}
 	if t := r.FormValue("since"); t != "" {
 		if q.Since, err = time.Parse(time.RFC3339, t); err != nil {
@@ -203,7 +195,7 @@ func (s *Server) events(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	after, _ := parseCursor(v, q.After) // eventsIn has validated it
+	after, _ := parseCursor(q.After) // eventsIn has validated it
 	q.Tail = -1
 	for {
 		for _, e := range list {

@@ -31,8 +31,6 @@ func TestEventsResumeInCommitOrder(t *testing.T) {
 		"3":                            "",
 		"1:" + state.EventKey(noon, 5): "628",
 		"2:" + state.EventKey(noon, 2): "8",
-		state.EventKey(noon, 6):        "28", // from an older client
-		state.EventKey(noon, 7):        "8",  // the same, after its event was deleted
 	} {
 		list, err := c.Events(t.Context(), EventQuery{After: cursor, Tail: -1})
 		got := ""

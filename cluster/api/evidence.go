@@ -79,19 +79,12 @@ func (st Status) find(stack string) *status.StackStatus {
 	return nil
 }
 
-// VerdictOf returns the verdict on a stack of the status. Daemons up to 0.4.0 send none, so it is derived for them.
+// VerdictOf returns the verdict on a stack of the status. One that it does not list has been removed.
 func (st Status) VerdictOf(stack string) Verdict {
 	if i := slices.IndexFunc(st.Verdicts, func(v Verdict) bool { return v.Stack == stack }); i >= 0 {
 		return st.Verdicts[i]
 	}
-	s := st.find(stack)
-	if s == nil {
-		return Verdict{Progress: Progress{Stack: stack, End: EndRemoved}}
-	}
-	if st.Concerns == nil {
-		st.Concerns = OlderConcerns(st, "")
-	}
-	return verdict.OlderVerdict(s, st.Concerns)
+	return Verdict{Progress: Progress{Stack: stack, End: EndRemoved}}
 }
 
 // AppliedProgress returns how far a stack is with its applied release, even if it is pinned or a newer one is held.
@@ -107,16 +100,6 @@ func (s SourceStatus) Hold() Progress {
 	p := verdict.SourceHold(s.Waiting, s.Trouble)
 	p.Revision = s.Seen
 	return p
-}
-
-// OlderConcerns derives the concerns from the status of a daemon that does not report any.
-func OlderConcerns(st Status, stack string) []Concern {
-	e := Evidence{Stacks: st.Stacks, Sources: st.Sources}
-	e.Conditions = slices.DeleteFunc(slices.Clone(st.Conditions), func(why state.Reason) bool { return why.ID == ReasonStackMissing })
-	for _, why := range st.Notices {
-		e.Notices = append(e.Notices, Notice{Stack: stack, Reason: why})
-	}
-	return Caller{}.audience(stack != "").Select(Concerns(e), st.Stacks)
 }
 
 func (c Caller) audience(isOneStack bool) verdict.Audience {

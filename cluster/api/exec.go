@@ -21,12 +21,8 @@ const (
 	VersionRunning = "running" // the one that is deployed
 )
 
-const (
-	// overridesFormat is the first log format whose leaders evaluate [Operation.Overrides].
-	overridesFormat = 10
-	// overridesTimeout bounds the wait for that evaluation.
-	overridesTimeout = 15 * time.Second
-)
+// overridesTimeout bounds the wait for the leader to evaluate [Operation.Overrides].
+const overridesTimeout = 15 * time.Second
 
 func validateRun(op Operation) error {
 	return op.require(slices.Contains([]string{"", VersionGit, VersionRunning}, op.Version), "the revision git or running")
@@ -84,7 +80,7 @@ func (s *Server) admitSession(ctx context.Context, v *state.View, op Operation, 
 	if err != nil {
 		return err
 	}
-	if hasOverrides := req.Run || req.User != ""; !hasOverrides || v.Format < overridesFormat {
+	if hasOverrides := req.Run || req.User != ""; !hasOverrides {
 		s.auditSession(ctx, v, op)
 		return nil
 	}

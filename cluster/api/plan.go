@@ -80,16 +80,13 @@ func UncomparedStep(source, stack string, secrets []manifest.Secret) plan.Step {
 type wireBundle struct {
 	Bundle *manifest.Bundle       `json:"bundle"`
 	Places map[string]wireOrigins `json:"places"` // by stack
-	// Secrets holds the values by stack and secret. Clients up to 0.3.0 omit it.
+	// Secrets holds the values by stack and secret.
 	Secrets map[string]map[string][]byte `json:"secrets,omitzero"`
 	// Files holds mounted content that no file of the repository has, such as that of ConfigMaps, by digest.
 	Files map[string][]byte `json:"files,omitempty"`
-	// Settings is sent to daemons from settingsFormat.
+	// Settings is [manifest.Bundle.SourceSettings].
 	Settings json.RawMessage `json:"settings,omitempty"`
 }
-
-// settingsFormat is the log format of the first release whose plans compare the settings of a source.
-const settingsFormat = 14
 
 // Limits of wireBundle.Files. A plan shows no diff of a larger file.
 const (
@@ -107,100 +104,30 @@ func renderedFiles(b *manifest.Bundle) map[string][]byte {
 	return files
 }
 
-// forOlderDaemon returns a bundle without the fields that daemons up to 0.3.0 refuse.
-func forOlderDaemon(b *manifest.Bundle) *manifest.Bundle {
-	out := *b
-	out.Problems, out.Stacks = slices.Clone(b.Problems), slices.Clone(b.Stacks)
-	for i := range out.Problems {
-		out.Problems[i].Subject = ""
-	}
-	for i := range out.Stacks {
-		out.Stacks[i].Charts, out.Stacks[i].MainContainers = nil, nil
-	}
-	return &out
-}
-
-// withoutLifetimes returns a bundle without the fields of Kubernetes stacks that daemons before log format 8 refuse.
-func withoutLifetimes(b *manifest.Bundle) *manifest.Bundle {
-	out := *b
-	out.Stacks = slices.Clone(b.Stacks)
-	for i := range out.Stacks {
-		out.Stacks[i].DropLifetimes()
-	}
-	return &out
-}
-
 type wireOrigins struct {
-	Origins map[string]manifest.Pos `json:"origins"`
-	Dir     string                  `json:"dir"`
-	Files   []string                `json:"files"`
-	Format  string                  `json:"format,omitempty"`
-	// Metadata is sent to daemons from log format 9.
+	Origins  map[string]manifest.Pos      `json:"origins"`
+	Dir      string                       `json:"dir"`
+	Files    []string                     `json:"files"`
+	Format   string                       `json:"format,omitempty"`
 	Metadata map[string]manifest.Metadata `json:"metadata,omitempty"`
 }
 
 // PlanBundle plans a directory that the caller rendered. It sends the values of secrets, and the mounted files that
 // rendering has produced, but none of the repository.
 func (c *Client) PlanBundle(ctx context.Context, b *manifest.Bundle) (Preview, error) {
-	req := wireBundle{Bundle: b, Places: map[string]wireOrigins{}}
-	values := map[string]map[string][]byte{}
+	req := wireBundle{
+		Bundle: b, Places: map[string]wireOrigins{}, Secrets: map[string]map[string][]byte{},
+		Files: renderedFiles(b), Settings: b.SourceSettings,
+	}
+	isSupplied := func(s manifest.Secret) bool { return !s.External }
 	for i := range b.Stacks {
 		s := &b.Stacks[i]
 		req.Places[s.Name] = wireOrigins{s.Origins, s.Dir, s.Files, s.Format, s.Metadata}
-		if len(suppliedSecrets(s)) > 0 {
-			values[s.Name] = s.SecretValues
+		if slices.ContainsFunc(s.Secrets, isSupplied) {
+			req.Secrets[s.Name] = s.SecretValues
 		}
 	}
-	hasFormat := slices.ContainsFunc(b.Stacks, func(s manifest.Stack) bool { return s.Format != "" || len(s.Metadata) > 0 })
-	files := renderedFiles(b)
-	hasSubject := slices.ContainsFunc(b.Problems, func(p manifest.Problem) bool { return p.Subject != "" })
-	if len(values)+len(files)+len(b.SourceSettings) > 0 || hasFormat || hasSubject {
-		// An older daemon refuses a request with a field that it does not know.
-		v, err := c.Version(ctx)
-		if err == nil && v.Format >= settingsFormat {
-			req.Settings = b.SourceSettings
-		}
-		if err != nil || v.Format < state.LifetimesFormat {
-			req.Bundle = withoutLifetimes(b)
-		}
-		if err != nil || v.Format < state.TiesFormat {
-			for name, place := range req.Places {
-				place.Metadata = nil
-				req.Places[name] = place
-			}
-		}
-		if err == nil && v.Format >= state.CausesFormat {
-			req.Secrets, req.Files = values, files
-		} else {
-			req.Bundle = forOlderDaemon(req.Bundle)
-			for name, place := range req.Places {
-				place.Format = ""
-				req.Places[name] = place
-			}
-		}
-	}
-	p, err := ask[Preview](ctx, c, "POST", "/v1/plan", nil, req)
-	if err == nil && req.Secrets == nil && len(values) > 0 {
-		p.Steps = withUncompared(p, b)
-		p.Summary = Summarize(p.Steps)
-	}
-	return p, err
-}
-
-// suppliedSecrets returns the secrets whose values come with a revision.
-func suppliedSecrets(s *manifest.Stack) []manifest.Secret {
-	return slices.DeleteFunc(slices.Clone(s.Secrets), func(s manifest.Secret) bool { return s.External })
-}
-
-// withUncompared completes the steps from a daemon that was sent no secrets. Up to 0.3.0, it takes them as unchanged.
-func withUncompared(p Preview, b *manifest.Bundle) []plan.Step {
-	steps := without(p.Steps, func(s plan.Step) bool { return s.Reason.ID == ReasonUncompared && s.Stack != "" })
-	for i := range b.Stacks {
-		if secrets := suppliedSecrets(&b.Stacks[i]); len(secrets) > 0 && !IsSettled(steps, b.Stacks[i].Name) {
-			steps = append(steps, UncomparedStep(p.Source, b.Stacks[i].Name, secrets))
-		}
-	}
-	return steps
+	return ask[Preview](ctx, c, "POST", "/v1/plan", nil, req)
 }
 
 // IsSettled reports whether the steps create, block or fail a stack as a whole, so that its secrets do not matter.
@@ -245,12 +172,6 @@ func (s *Server) planBundle(ctx context.Context, req *wireBundle) (any, error) {
 		return nil, err
 	} // otherwise it is planned as the first source
 	p, err := s.cfg.Planner.PlanBundle(ctx, req.Bundle)
-	for i := range p.Steps {
-		// An older client counts only the actions that it knows, and would print that nothing changes.
-		if p.Steps[i].Action == ActUnknown && p.Steps[i].Stack != "" && req.Secrets == nil {
-			p.Steps[i].Action = plan.ActReplace
-		}
-	}
 	return finish(caller.withNewStacks(s.cfg.Backend.View(), p), p), err
 }
 

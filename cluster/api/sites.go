@@ -16,8 +16,6 @@ var (
 	CheckSites = newAction("site.check", RoleOperator, stackScope, validateSiteCheck)
 	ListSites  = newEndpoint[struct{}, []SiteInfo]("GET /v1/sites", RoleViewer, stackScope,
 		"List the sites of all stacks, with their links and last answers")
-	RequestSite = newEndpoint[discovery.Request, state.SiteAnswer]("POST /v1/node/site", roleNode, clusterScope,
-		"Request a site from a task of one node")
 	ProbeSite = newEndpoint[SiteProbe, SiteProbeResult]("POST /v1/node/site-probe", roleNode, clusterScope,
 		"Request a site from a task of one node, and describe its certificate")
 

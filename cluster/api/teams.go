@@ -78,9 +78,6 @@ func validateScope(op Operation) error {
 // ResolveScope completes the scope of an operation with the source of its stack. The source need not exist, because
 // credentials are best set before the first sync.
 func ResolveScope(v *state.View, s team.Scope) (team.Scope, error) {
-	if s != (team.Scope{}) && v.Format < state.TeamsFormat {
-		return s, Conflictf("--source and --stack need a newer gitopsd on every node; finish the upgrade first")
-	}
 	switch actual := team.ScopeOfStack(v, s.Stack); {
 	case s.Stack == "":
 	case s.Source == "" && actual.Source == "":

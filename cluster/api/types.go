@@ -464,7 +464,7 @@ type LogLine struct {
 
 // ExecRequest is a command to run in a task.
 type ExecRequest struct {
-	Actor      string   `json:"-"` // as in Operation; older daemons do without
+	Actor      string   `json:"-"` // as in Operation
 	Task       string   `json:"task"`
 	Container  string   `json:"container,omitempty"` // empty = the main one
 	Command    []string `json:"command"`
@@ -480,8 +480,7 @@ type ExecRequest struct {
 	Entrypoint *string `json:"entrypoint,omitempty"`
 	// Force lets an admin Run what may be a second copy of the service on its data.
 	Force bool `json:"force,omitempty"`
-	// Session is a random name that lets the command outlive its client. It is a query parameter, which older daemons
-	// ignore.
+	// Session is a random name that lets the command outlive its client. It is a query parameter.
 	Session string `json:"-"`
 	// Detach returns once the command of the Session has started.
 	Detach bool `json:"detach,omitempty"`
@@ -515,7 +514,7 @@ type Status struct {
 	Only    []string             `json:"only,omitempty"` // stacks that the caller is for: what others there are is not told. Empty = all are told
 	Sources []SourceStatus       `json:"sources"`
 	Stacks  []status.StackStatus `json:"stacks"`
-	// Concerns lists everything that is not as it should be, most serious first. Older daemons omit it.
+	// Concerns lists everything that is not as it should be, most serious first.
 	Concerns []Concern `json:"concerns"`
 	// Verdicts has the verdict on each stack. Read it with [Status.VerdictOf].
 	Verdicts []Verdict `json:"verdicts,omitempty"`

@@ -224,7 +224,7 @@ func (o renderOptions) loadForEachCluster(ctx context.Context) (*manifest.Bundle
 func (c *cli) clusterFlag(ctx context.Context) string {
 	ctx, cancel := c.limit(ctx, readLimit)
 	defer cancel()
-	info, _ := api.ListValues.Call(ctx, c.daemon(), api.ValuesQuery{}) // an older daemon does not tell its name
+	info, _ := api.ListValues.Call(ctx, c.daemon(), api.ValuesQuery{})
 	if info.Cluster == "" {
 		return ""
 	}

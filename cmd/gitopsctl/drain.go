@@ -94,7 +94,7 @@ func (c *cli) drainAndWait(ctx context.Context, op api.Operation, moved []string
 	err = c.until(limited, "", res.Index, func(st api.Status) (bool, error) {
 		before := progress.pending
 		progress = drainProgressOf(st, node)
-		standbys, _ := c.standbys(limited, "") // an older daemon has none
+		standbys, _ := c.standbys(limited, "")
 		progress.addSwitchovers(standbys, node.Name)
 		operations, _ := c.volumeOperations(limited, "", "")
 		for _, op := range operations {
@@ -145,7 +145,6 @@ func (c *cli) drainState(ctx context.Context, id string) (_ state.Availability, 
 	if err != nil || node.Availability != state.Paused {
 		return node.Availability, false, err
 	}
-	// An older agent lacks this route, and never delays a drain.
 	if status, err := api.AddressShow.Call(ctx, c.daemon(), struct{}{}); err == nil && slices.Contains(status.Leaving, id) {
 		return state.Paused, true, nil
 	}

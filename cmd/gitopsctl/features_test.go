@@ -13,7 +13,9 @@ import (
 func (d *daemon) cannedRoutes() (routes []api.Route) {
 	serve := func(w http.ResponseWriter, r *http.Request, _ api.Reader) error {
 		data, err := os.ReadFile(filepath.Join(d.dir, r.URL.Path+".out"))
-		if err != nil {
+		if isAlwaysRead := r.URL.Path == "/v1/values" || r.URL.Path == "/v1/routes/confirmation"; err != nil && isAlwaysRead {
+			data = []byte("{}")
+		} else if err != nil {
 			return api.NotFoundf("route", r.URL.Path, nil)
 		}
 		_, err = w.Write(data)
@@ -23,7 +25,7 @@ func (d *daemon) cannedRoutes() (routes []api.Route) {
 		"GET /v1/images/scans", "GET /v1/policy/learned",
 		"GET /v1/builds", "GET /v1/builds/log", "GET /v1/ingress", "GET /v1/notifications", "GET /v1/values",
 		"POST /v1/ui/link", "GET /v1/images", "GET /v1/disk", "GET /v1/addresses", "GET /v1/hook",
-		"GET /v1/standbys", "GET /v1/usage/sources",
+		"GET /v1/standbys", "GET /v1/usage/sources", "GET /v1/routes/confirmation",
 		"GET /v1/stores", "GET /v1/identity", "GET /v1/commits", "GET /v1/incidents",
 	} {
 		routes = append(routes, api.Route{Pattern: pattern, Role: api.RoleViewer, Scoped: true, Handler: serve})

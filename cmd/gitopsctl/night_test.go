@@ -16,7 +16,7 @@ import (
 
 var evening = time.Date(2026, 1, 2, 19, 0, 0, 0, time.UTC)
 
-// nightLogs has a line for every other minute of notes/app. Like an older daemon, it ignores the end of a query.
+// nightLogs has a line for every other minute of notes/app.
 type nightLogs struct{ api.Live }
 
 func (nightLogs) Logs(_ context.Context, q api.LogQuery, line func(api.LogLine) error) error {
@@ -24,7 +24,7 @@ func (nightLogs) Logs(_ context.Context, q api.LogQuery, line func(api.LogLine) 
 		return api.NotFoundf("task", q.Task, nil)
 	}
 	for at := evening; at.Before(evening.Add(time.Hour)); at = at.Add(2 * time.Minute) {
-		if at.Before(q.Since) {
+		if at.Before(q.Since) || !q.Until.IsZero() && at.After(q.Until) {
 			continue
 		}
 		if err := line(api.LogLine{Task: "notes/app.1.1", Time: at, Text: []byte(at.Format("minute 4\x1b[2J"))}); err != nil {

@@ -54,7 +54,7 @@ Exit codes: 0 success, 2 error.`,
 				}
 				args = append(args, strings.TrimSpace(string(url)))
 			}
-			if cmd.Flags().Changed("delay") { // older daemons lack it
+			if cmd.Flags().Changed("delay") {
 				spec.Delay = new(manifest.Duration(delay))
 			}
 			spec.Name, spec.URL, spec.Secret, spec.CA = args[0], api.Word(args[1]), api.Word(secret), ca

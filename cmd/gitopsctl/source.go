@@ -256,7 +256,7 @@ func (c *cli) askSourceRemove(whole context.Context, name string) error {
 		case s.Name != name:
 		case s.Policy:
 			question := "policy source " + name + " will be removed, and the default policy applies"
-			if info, _ := api.GetPolicy.Call(ctx, c.daemon(), struct{}{}); info.Lifts != "" { // an older daemon does not say
+			if info, _ := api.GetPolicy.Call(ctx, c.daemon(), struct{}{}); info.Lifts != "" {
 				question += "; that " + info.Lifts
 			}
 			return c.ask(whole, question, "--yes")

@@ -137,7 +137,7 @@ func standbyTable(all []api.Standby) *table {
 	return t
 }
 
-// writeStandbys adds the age of standby copies to the status. An older daemon has none to show.
+// writeStandbys adds the age of standby copies to the status.
 func (c *cli) writeStandbys(ctx context.Context, stack string) {
 	all, _ := c.standbys(ctx, stack)
 	all = slices.DeleteFunc(all, func(s api.Standby) bool { return s.State == api.StandbyFailedOver })
@@ -258,7 +258,7 @@ func (c *cli) runFailover(ctx context.Context, s api.Standby) (string, error) {
 
 // switchOverFrom switches the services of a node to their standby copies, where that loses nothing.
 func (c *cli) switchOverFrom(ctx context.Context, node string) error {
-	all, _ := c.standbys(ctx, "") // an older daemon has none
+	all, _ := c.standbys(ctx, "")
 	for _, s := range all {
 		if s.From == node && s.CanSwitch && s.Problem == "" { // a last pass is likely to succeed
 			s.Switch = true

@@ -61,9 +61,6 @@ func (c *cli) statusOf(ctx context.Context, target string) (api.Status, error) {
 	if err != nil {
 		return st, err
 	}
-	if st.Concerns == nil {
-		st.Concerns = api.OlderConcerns(st, stack)
-	}
 	if !isService {
 		return st, nil
 	}
@@ -102,7 +99,6 @@ func (c *cli) status(ctx context.Context, target, node string, strict bool) erro
 		st = st.OnNode(node)
 	}
 	stack, _, _ := strings.Cut(target, "/")
-	stale := c.daemon().Age() > api.StaleAfter // an older daemon reports no conditions
 	warnings := concernsFrom(st.Concerns, api.SeverityWarning)
 	c.reportedStale = st.NoQuorum
 	if shown := warnings; !c.structured() || st.NoQuorum {
@@ -119,7 +115,7 @@ func (c *cli) status(ctx context.Context, target, node string, strict bool) erro
 		c.writeStandbys(ctx, stack)
 		c.writeNotes(st.Concerns[len(warnings):])
 	}
-	return exit(statusCode(warnings, stale, strict))
+	return exit(statusCode(warnings, st.NoQuorum, strict))
 }
 
 // writeStatus prints all stacks, or one with the last lines of its failed task.

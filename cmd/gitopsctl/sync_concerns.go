@@ -116,7 +116,7 @@ func (c *cli) confirmedStatus(ctx context.Context, stacks []string) (api.Status,
 		routes, err = api.IngressConfirm.Call(ctx, c.daemon(), struct{}{})
 		return err
 	})
-	if err != nil && api.KindOf(err) != api.NotFound { // older daemons lack the endpoint
+	if err != nil {
 		return st, err
 	}
 	if !routes.HasRoutes {

@@ -50,7 +50,7 @@ func changedStacks(st api.Status, part syncPart) (stacks []string) {
 	}
 	commit := part.result.Revision
 	for _, s := range st.Stacks {
-		isOfCommit := s.ChangedAt == commit.Commit || s.Outcome.Revision == commit // older daemons lack ChangedAt
+		isOfCommit := s.ChangedAt == commit.Commit || s.Outcome.Revision == commit // a later one may have followed
 		// A new secret or policy is recorded under the commit of its time.
 		hasOtherCause := s.DeniedAsDeployed || s.Outcome.Revision == commit && s.Outcome.Trigger.String() != ""
 		if s.Source == part.result.Source && s.Name != part.stack && isOfCommit && !hasOtherCause {

@@ -364,7 +364,7 @@ func splitAtDash(cmd *cobra.Command, args []string) (before, after []string) {
 	return args, nil
 }
 
-// writeBackups adds the age of backups to the status. An older daemon has none to show.
+// writeBackups adds the age of backups to the status.
 func (c *cli) writeBackups(ctx context.Context, stack string) {
 	all, err := api.ListVolumeBackups.Call(ctx, c.daemon(), api.StackQuery{Stack: stack})
 	if err != nil || len(all) == 0 {

@@ -106,7 +106,7 @@ Exit codes: 0 success, 2 error.`,
 		Example: "  gitopsctl volume discard 7c01d2e94b3a",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if found, _ := c.findCopies(cmd.Context(), api.CopyRef{ID: args[0]}); len(found) > 0 { // an older agent has none
+			if found, _ := c.findCopies(cmd.Context(), api.CopyRef{ID: args[0]}); len(found) > 0 {
 				return c.discardCopy(cmd.Context(), found, yes)
 			}
 			op, err := c.findVolumeOperation(cmd.Context(), args[0])

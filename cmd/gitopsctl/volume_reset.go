@@ -55,7 +55,7 @@ func (c *cli) scanWorkCopies(ctx context.Context, target string) {
 	if err != nil && stack != "" && api.KindOf(err) != api.Conflict {
 		_, err = api.ScanWorkCopies.Call(ctx, c.daemon(), api.StackQuery{})
 	}
-	// Older daemons lack the route, and the command's own request reports other refusals.
+	// The command's own request reports other refusals.
 	if api.KindOf(err) == api.Conflict {
 		c.note("WARNING: recent writes may be left out: %v", err)
 	}

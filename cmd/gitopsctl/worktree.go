@@ -107,7 +107,7 @@ func loadWithin(ctx context.Context, opts render.Options) (*manifest.Bundle, err
 // loadAsSource renders a directory as the given source of the cluster, with its name and stored variables.
 func (c *cli) loadAsSource(ctx context.Context, o renderOptions) (*manifest.Bundle, error) {
 	info, err := api.ListValues.Call(ctx, c.daemon(), api.ValuesQuery{Source: o.source})
-	if err != nil && api.KindOf(err) != api.NotFound { // an older daemon stores none
+	if err != nil {
 		return nil, err
 	}
 	o.cluster = cmp.Or(o.cluster, info.Cluster)

@@ -112,33 +112,14 @@ func askNode(ctx context.Context, host feature.Host, node string, in api.MountCh
 	local := func(ctx context.Context, in api.MountChanges) ([]data.MountFinding, error) {
 		return inspect(ctx, host, in)
 	}
-	return peer.Call(ctx, host.Peers.Node(node), requestFindings, in, local)
+	return peer.Call(ctx, host.Peers.Node(node), api.NodeMountFindings.Call, in, local)
 }
 
-func requestFindings(ctx context.Context, client *api.Client, in api.MountChanges) ([]data.MountFinding, error) {
-	findings, err := api.NodeMountFindings.Call(ctx, client, in)
-	if err == nil {
-		return findings, nil
-	}
-	answers, err := api.NodeMountChanges.Call(ctx, client, in) // the node may have an earlier release
-	for _, keeps := range answers {
-		findings = append(findings, data.MountFinding{KeepsFiles: keeps})
-	}
-	return findings, err
-}
-
-// MountRoutes returns the routes that answer [Ask], also for a leader with an earlier release.
+// MountRoutes returns the routes that answer [Ask].
 func MountRoutes(host feature.Host) []api.Route {
 	return []api.Route{
 		api.NodeMountFindings.Handle(func(ctx context.Context, _ api.Reader, in api.MountChanges) ([]data.MountFinding, error) {
 			return inspect(ctx, host, in)
-		}),
-		api.NodeMountChanges.Handle(func(ctx context.Context, _ api.Reader, in api.MountChanges) (answers []bool, err error) {
-			findings, err := inspect(ctx, host, in)
-			for _, found := range findings {
-				answers = append(answers, found.KeepsFiles)
-			}
-			return answers, err
 		}),
 	}
 }

@@ -170,7 +170,7 @@ func (s *service) prepareRepository(
 	}
 	v := s.View()
 	absent := workflow.ExpectedSnapshots(v, in.Repository, s.ID)
-	if len(absent) == 0 || v.Format < state.CausesFormat { // an older leader would reject the result
+	if len(absent) == 0 {
 		return out, nil
 	}
 	out.Absent = &absent

@@ -45,9 +45,6 @@ func (j *job) noteDamage(index int, err error) {
 }
 
 func (j *job) setVerified(index int, damage string) {
-	if j.View().Format < workflow.DamageFormat {
-		return
-	}
 	if j.verified == nil {
 		j.verified = map[int]string{}
 	}

@@ -31,9 +31,6 @@ func isAbsent(v *state.View, repository, snapshot string) bool {
 // SurveyDirectories returns the changes that record which last snapshots of a node's volumes are not in their
 // repositories. It covers those that are directories; lacks reports whether one certainly does not have a snapshot.
 func SurveyDirectories(v *state.View, node string, lacks func(dir, snapshot string) bool) (items []state.Item) {
-	if v.Format < state.CausesFormat {
-		return nil
-	}
 	absent := map[string][]string{}
 	for stack := range v.Stacks.All() {
 		for _, p := range PartsOf(v, stack) {

@@ -180,7 +180,7 @@ func (c *coverage) candidates(m member) (parts []Part) {
 			parts[at].separate(v, stack.Name)
 		}
 	}
-	if len(parts) == 0 && spec.Backup.Consistency == manifest.ConsistencyDump && v.Format >= state.RehearsalFormat {
+	if len(parts) == 0 && spec.Backup.Consistency == manifest.ConsistencyDump {
 		return slices.DeleteFunc(hostPathParts(v, origin, &rel.Stack, spec), func(p Part) bool { return !m.isMeantFor(v, p.Node) })
 	}
 	separateHostPaths(parts)

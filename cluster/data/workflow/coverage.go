@@ -246,7 +246,7 @@ func (c *coverage) sharers(stack string, part Part, vol state.Volume) []member {
 // declaredGaps returns the relative paths in a volume that are not saved with it: excluded directories, and data in a
 // host path that has a record, and so a backup, of its own.
 func (c *coverage) declaredGaps(stack string, part Part, vol state.Volume) (gaps []string) {
-	if c.v.Format < hostpath.Format || vol.Kind.IsWorkCopy() || part.Policy.Consistency == manifest.ConsistencyDump {
+	if vol.Kind.IsWorkCopy() || part.Policy.Consistency == manifest.ConsistencyDump {
 		return nil
 	}
 	for _, m := range c.sharers(stack, part, vol) {
@@ -349,7 +349,7 @@ func (p Part) has(vol state.Volume) bool {
 // of a system directory such as / is taken for that of a monitor. See also [unstoppedWriters].
 func hostPathUsers(v *state.View, op *Operation, part Part, vol state.Volume) []string {
 	host := realPath(v, vol.Node, part.HostPaths[vol.Name])
-	sparesParents := op.sparesParents() && v.Format >= state.MachinesFormat
+	sparesParents := op.sparesParents()
 	isAffected := func(declarations *manifest.Stack, spec *manifest.Service) bool {
 		for _, m := range mountsOf(spec) {
 			other := realPath(v, vol.Node, declarations.HostPathOf(m.Kind, m.Source))

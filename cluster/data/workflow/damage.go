@@ -15,9 +15,6 @@ import (
 // This file remembers that a verification has found damage in a volume's snapshots. A later backup reuses the damaged
 // blocks, so only a verification of the newest snapshot ends that.
 
-// DamageFormat is the first log format with [Report.Verified], and with the records of damage.
-const DamageFormat = 13
-
 // damages are named by repository and volume key.
 const damages state.Records[damage] = "backup-damage"
 
@@ -58,9 +55,6 @@ func DamageOf(v *state.View, stack string, part Part) string {
 // recordDamage stores what the nodes have read in a verification. A part that they did not read to a result, as in a
 // canceled run or without access to the repository, changes nothing.
 func recordDamage(v *state.View, op *Operation) (item state.Item) {
-	if v.Format < DamageFormat {
-		return nil
-	}
 	found, cleared := map[string]damage{}, map[string]uint64{}
 	for i, part := range op.Parts {
 		report, _ := Reports.OnNode(part.Node).Get(v, op.ID)

@@ -133,18 +133,6 @@ func TestDamageFollowsItsVolumeUntilThatLeavesGit(t *testing.T) {
 	}
 }
 
-func TestDamageWaitsForItsLogFormat(t *testing.T) {
-	w := newDamageWorld(t, shop)
-	w.hangs = Preparing
-	w.start(Operation{Kind: Verify, Trigger: Manual, Parts: []Part{w.newestPart()}})
-	w.apply(state.Item{Reports.OnNode("n1").Set(w.last().ID, foundDamage)})
-	old, op := *w.view(), w.last()
-	old.Format = DamageFormat - 1
-	if len(recordDamage(&old, &op)) > 0 || len(recordDamage(w.view(), &op)) == 0 {
-		t.Error("damage must be recorded only in the newer format")
-	}
-}
-
 func TestRepairBacksUpBeforeItRewritesSnapshots(t *testing.T) {
 	w := newDamageWorld(t, shop)
 	w.verify(w.newestPart(), false, foundDamage)

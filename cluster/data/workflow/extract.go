@@ -15,9 +15,6 @@ import (
 
 // PlanExtraction returns the operation that brings back one path, from the innermost selected volume that contains it.
 func PlanExtraction(v *state.View, stack string, in api.PathSelection) (op Operation, err error) {
-	if v.Format < state.MachinesFormat {
-		return op, api.Conflictf("restoring one path needs every node to be upgraded first")
-	}
 	parts, err := SelectParts(v, stack, in.SnapshotSelection)
 	if err != nil {
 		return op, err

@@ -43,7 +43,7 @@ func holdsOf(v *state.View, op *Operation) map[string]state.Hold {
 	add := func(stack string, target state.HoldTarget) {
 		h := holds[stack]
 		h.Reason = state.Reason{ID: catalog.VolumeHeld, Message: "stopped for volume " + string(op.Kind) + " " + op.ID}
-		if op.Kind == Backup && op.Trigger != Prune && v.Format >= state.LeaderlessFormat {
+		if op.Kind == Backup && op.Trigger != Prune {
 			h.Backup = op.ID
 		}
 		if !loading[state.ServiceKey(stack, target.Service)] && !slices.Contains(h.Targets, target) {

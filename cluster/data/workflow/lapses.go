@@ -92,9 +92,6 @@ func (c *coverage) findLapse(key, stack string) (member, bool) {
 
 // trackLapses remembers a lapse beyond the next backup, which forgets the volume.
 func (p *planner) trackLapses() {
-	if p.v.Format < state.MachinesFormat {
-		return
-	}
 	saved := savedVolumes(p.v)
 	for _, key := range state.Keys(saved) {
 		if _, isKnown := lapses.Get(p.v, key); isKnown {

@@ -282,7 +282,7 @@ func commitMove(v *state.View, op *Operation) (state.Item, string) {
 // emptyVolumeHint says how to continue after a failed move of a volume that no task has filled. If its directory was
 // never created, no move can succeed.
 func (op *Operation) emptyVolumeHint(v *state.View) string {
-	if op.Kind != Move || v.Format < state.CausesFormat {
+	if op.Kind != Move {
 		return ""
 	}
 	for _, vol := range Group(op.volumes()).Outermost() {

@@ -31,13 +31,7 @@ type Recovery struct {
 // PlanRecovery returns the restore that takes over the selected volumes, and those that must be on the
 // same node.
 func PlanRecovery(v *state.View, now plan.Now, stack string, in Recovery) (op Operation, err error) {
-	if err := CheckFormat(v, "--node-lost"); err != nil {
-		return op, err
-	}
 	op = Operation{Kind: Restore, Trigger: Manual, Stack: stack, Foreign: in.Repository != "", Existing: in.Existing}
-	if in.Existing != "" && v.Format < state.MachinesFormat {
-		return op, api.Conflictf("--keep and --replace need every node to be upgraded first")
-	}
 	if op.Parts, err = SelectParts(v, stack, in.SnapshotSelection); err != nil {
 		return op, err
 	}

@@ -13,21 +13,8 @@ import (
 
 // This file starts restore rehearsals and records their results.
 
-// CheckFormat returns an error while an older node could misread an operation that needs
-// [state.RehearsalFormat]. Such a node would report a plain verification as a rehearsal.
-func CheckFormat(v *state.View, what string) error {
-	if v.Format < state.RehearsalFormat {
-		return api.Conflictf("an older gitopsd in the cluster does not support %s; upgrade all nodes first "+
-			"(see `gitopsctl node ls -o wide`)", what)
-	}
-	return nil
-}
-
 // PlanRehearsal returns the verification that restores snapshots into scratch volumes.
 func PlanRehearsal(v *state.View, stack string, in api.Rehearsal) (Operation, error) {
-	if err := CheckFormat(v, "--restore"); err != nil {
-		return Operation{}, err
-	}
 	parts, err := SelectParts(v, stack, in.SnapshotSelection)
 	for i := range parts {
 		if len(in.Command) > 0 {

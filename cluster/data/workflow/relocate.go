@@ -92,14 +92,12 @@ func planRelocation(v *state.View, now plan.Now, name string, first state.Volume
 	for _, vol := range leavingVolumes(v, name, first.Node) {
 		_, rel := applied(v, vol.Stack)
 		switch {
-		case HostPathOf(v, vol) != "" && v.Format >= state.MachinesFormat:
+		case HostPathOf(v, vol) != "":
 			if err := op.addHostPath(v, stack, vol); err != nil {
 				return op, err
 			}
 		case volumes.IsPortable(&rel.Stack, vol):
 			op.addManaged(v, vol)
-		case HostPathOf(v, vol) != "":
-			return op, api.Conflictf("volume %s cannot move: upgrade gitopsd on all nodes first", vol.Name)
 		default:
 			return op, api.Invalidf("volume %s cannot move: gitopsd does not manage %s", first.Name, vol.Name)
 		}
@@ -214,7 +212,7 @@ func neededPaths(v *state.View, op *Operation) map[string]string {
 	var needs map[string]string
 	for _, key := range services {
 		for _, change := range machine.PathChanges(v, key) {
-			if op.brings(change) || v.Format < state.MachinesFormat {
+			if op.brings(change) {
 				continue
 			}
 			if needs == nil {

@@ -117,7 +117,7 @@ func planRollback(v *state.View, name, revision string) (op Operation, plan api.
 	plan.Warnings = warningsOf(v, &op)
 	changesImages := !hasImages(v, &v.Releases.Ref(target.Release).Value, op.Images)
 	runsApplied := hasImages(v, v.AppliedRelease(stack), op.Images)
-	if v.Format >= state.CopiesFormat && changesImages && runsApplied {
+	if changesImages && runsApplied {
 		plan.From = stack.Applied.Revision
 		plan.FromName = deployment.RevisionName(stack, *stack.Applied)
 	}

@@ -10,7 +10,6 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
-	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -264,17 +263,6 @@ func TestScheduledRehearsal(t *testing.T) {
 		t.Errorf("the restore is %s behind a rehearsal that is %s", w.last().Phase, e.Value.Phase)
 	}
 	w.expectNotice("")
-}
-
-func TestOlderNodesGetNoNewOperations(t *testing.T) {
-	v := &state.View{Format: state.RehearsalFormat - 1}
-	_, rehearsal := PlanRehearsal(v, "shop", api.Rehearsal{})
-	_, recovery := PlanRecovery(v, plan.Now{}, "shop", Recovery{})
-	for _, err := range []error{rehearsal, recovery} {
-		if !strings.Contains(fmt.Sprint(err), "upgrade all nodes") {
-			t.Errorf("got %v", err)
-		}
-	}
 }
 
 func TestOnlyADumpCoversAHostPath(t *testing.T) {

@@ -393,7 +393,7 @@ func (p *planner) recordOutcome(op *Operation) (item state.Item) {
 	if op.IsAbandoned {
 		op.Warning = "the previous data was not put back; see `gitopsctl volume copies " + op.Stack + "`"
 	}
-	op.Unretired = op.Error == "" && len(op.Lost) > 0 && p.v.Format >= state.CausesFormat
+	op.Unretired = op.Error == "" && len(op.Lost) > 0
 	for _, part := range op.Parts {
 		if op.Error == "" {
 			op.Warning = cmp.Or(op.Warning, part.Snapshot.Suspect)

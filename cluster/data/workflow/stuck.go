@@ -110,9 +110,6 @@ func (op *Operation) Cancel(v *state.View, now plan.Now, actor string, force boo
 		return "", api.Conflictf("operation %s has failed, and is putting the previous data back; pass --force to start "+
 			"the services on the files as they are, which may be half restored", op.ID)
 	case op.isUndoing():
-		if v.Format < state.MachinesFormat {
-			return "", api.Conflictf("--force needs every node to be upgraded first")
-		}
 		op.IsAbandoned = true
 		return "gave up the " + op.Summary(v) + "; `gitopsctl volume copies " + op.Stack + "` lists the previous data", nil
 	case op.Phase == RollingBack && now.Log.Sub(op.Since) < stuckTime: // its commit may be under way

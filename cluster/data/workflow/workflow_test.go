@@ -9,6 +9,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/fixtures/kit/scenario"
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
@@ -24,7 +25,6 @@ import (
 type world struct {
 	*testing.T
 	state         *state.State
-	format        int // of the log
 	now           plan.Now
 	policy        manifest.Backup
 	fails, hangs  Phase
@@ -47,16 +47,11 @@ func (daily) Next(_, _ string, t time.Time) time.Time {
 
 func newWorld(t *testing.T, policy manifest.Backup, text string) *world {
 	t.Helper()
-	return newWorldInFormat(t, state.Format, policy, text)
-}
-
-func newWorldInFormat(t *testing.T, format int, policy manifest.Backup, text string) *world {
-	t.Helper()
 	start := time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
 	if policy.Repository = "nas"; policy.Consistency == "" {
 		policy.Consistency = manifest.ConsistencyStopped
 	}
-	w := &world{T: t, state: state.New(), format: format, policy: policy,
+	w := &world{T: t, state: statetest.New(), policy: policy,
 		now: plan.Now{Log: start, Wall: start, Calendar: daily{}}}
 	w.apply(state.Item{state.Set("git", state.Source{Name: "git", Yes: true}),
 		Repositories.Set("nas", api.Repository{})})
@@ -78,7 +73,7 @@ func (w *world) must(err error) {
 
 func (w *world) apply(items ...state.Item) {
 	if len(items) > 0 {
-		data, err := state.Encode(state.Command{Format: w.format, At: w.now.Log, Items: items})
+		data, err := state.Encode(state.Command{At: w.now.Log, Items: items})
 		w.must(err)
 		_, err = w.state.Apply(w.view().Index+1, 1, data)
 		w.must(err)

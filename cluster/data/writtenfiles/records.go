@@ -138,7 +138,7 @@ func volumeOf(v *state.View, node string, files volumes.WrittenFiles) (ref strin
 			ref = key
 		}
 	}
-	if ref != "" && namesakes == 1 || v.Format < state.WorkCopyVolumeFormat {
+	if ref != "" && namesakes == 1 {
 		return name
 	}
 	return ref

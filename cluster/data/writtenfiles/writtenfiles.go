@@ -49,9 +49,6 @@ func New(host feature.Host) feature.Feature {
 // Refresh has the reachable nodes of the matching tasks record their writes, and waits until this node has the records.
 func Refresh(ctx context.Context, host feature.Host, matches func(*state.Task) bool) error {
 	v, asked := host.View(), map[string]bool{}
-	if v.Format < state.WorkCopyVolumeFormat {
-		return nil
-	}
 	mayWrite := func(c manifest.Container) bool {
 		return slices.ContainsFunc(c.Mounts, func(m manifest.Mount) bool { return m.Checkout && !m.ReadOnly })
 	}

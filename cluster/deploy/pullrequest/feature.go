@@ -176,14 +176,12 @@ func (m *manager) run(ctx context.Context) error {
 	}()
 	for seen := uint64(0); ; {
 		v := m.leader.View()
-		if v.Format >= state.RecordsFormat {
-			if control.TablesChanged(v, seen, "sources") {
-				if err := m.update(ctx, v); err != nil {
-					return err
-				}
+		if control.TablesChanged(v, seen, "sources") {
+			if err := m.update(ctx, v); err != nil {
+				return err
 			}
-			seen = v.Index
 		}
+		seen = v.Index
 		select {
 		case <-ctx.Done():
 			return nil

@@ -19,7 +19,6 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/reconcile"
-	"github.com/gitopsd/gitopsd/reconcile/discovery"
 	"github.com/gitopsd/gitopsd/reconcile/sites"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -51,9 +50,6 @@ func New(host feature.Host) feature.Feature {
 		Controllers: []control.Controller{control.OnLeader("site-checks", s.run)},
 		Operations:  []feature.Operation{feature.On(api.CheckSites, s.check)},
 		Routes: []api.Route{
-			api.RequestSite.Handle(func(ctx context.Context, _ api.Reader, r discovery.Request) (state.SiteAnswer, error) {
-				return s.send(ctx, api.SiteProbe{Request: r}).Answer, nil
-			}),
 			api.ProbeSite.Handle(func(ctx context.Context, _ api.Reader, p api.SiteProbe) (api.SiteProbeResult, error) {
 				return s.send(ctx, p), nil
 			}),
@@ -114,22 +110,12 @@ func (s *service) ask(ctx context.Context, v *state.View, probe api.SiteProbe) a
 	defer cancel()
 	task, _ := v.Tasks.Get(probe.Request.Task)
 	node := []string{task.Value.Node}
-	var result api.SiteProbeResult
-	if v.Format >= state.PollingFormat {
-		local := func() (api.SiteProbeResult, error) { return s.send(ctx, probe), nil }
-		if answer := peer.Ask(ctx, s.Peers, v, node, api.ProbeSite, probe, local)[0]; answer.Err == nil {
-			result = answer.Value
-		}
-	} else {
-		local := func() (state.SiteAnswer, error) { return s.send(ctx, probe).Answer, nil }
-		if answer := peer.Ask(ctx, s.Peers, v, node, api.RequestSite, probe.Request, local)[0]; answer.Err == nil {
-			result.Answer = answer.Value
-		}
-	}
-	if !validAnswer.MatchString(string(result.Answer)) {
+	local := func() (api.SiteProbeResult, error) { return s.send(ctx, probe), nil }
+	answer := peer.Ask(ctx, s.Peers, v, node, api.ProbeSite, probe, local)[0]
+	if answer.Err != nil || !validAnswer.MatchString(string(answer.Value.Answer)) {
 		return api.SiteProbeResult{Answer: state.AnswerUnknown}
 	}
-	return result
+	return answer.Value
 }
 
 var validAnswer = regexp.MustCompile(`^(\d{3}|[a-z-]{1,16})$`)
@@ -164,8 +150,6 @@ func (s *service) send(ctx context.Context, probe api.SiteProbe) api.SiteProbeRe
 func (s *service) check(ctx context.Context, r feature.Request, options api.SiteCheck) (result api.Result, err error) {
 	v := r.Leader.View()
 	switch {
-	case v.Format < state.SitesFormat:
-		return result, api.Conflictf("some nodes cannot request sites; upgrade gitopsd on all nodes")
 	case r.Stack != "" && !v.Stacks.Has(r.Stack):
 		return result, api.NotFoundf("stack", r.Stack, control.Keys(v.Stacks))
 	case options.Accept:

@@ -177,7 +177,7 @@ func (c *controller) pass(ctx context.Context, v *state.View) (hasRules bool, er
 		commit, rules := c.repos.Rules(source)
 		hasRules = hasRules || len(rules.ImageUpdates)+len(rules.Promotions) > 0
 		isTip := commit == e.Value.Accepted.Commit && e.Value.Checks.Reason.ID == ""
-		if commit == "" || !isTip || v.Format < state.RecordsFormat {
+		if commit == "" || !isTip {
 			continue
 		}
 		current[source] = true

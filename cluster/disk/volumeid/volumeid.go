@@ -71,7 +71,7 @@ const Arrived = "arrived"
 // Expect returns the changes after which a volume's path must exist, whatever identity the volume had.
 func Expect(v *state.View, stackRoot string, vol state.Volume) state.Item {
 	root := RootOf(stackRoot, vol)
-	if v.Format < state.CausesFormat || root != "" && vol.Own { // it is from before the stack had a data root
+	if root != "" && vol.Own { // it is from before the stack had a data root
 		return Clear(v, vol)
 	}
 	return state.Item{Records.OnNode(vol.Node).Set(nameOf(vol), Identity{ID: Arrived, Root: root})}

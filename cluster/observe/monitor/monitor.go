@@ -44,7 +44,7 @@ func (m *monitor) announceListener(ctx context.Context, _ control.State) error {
 	var stored state.Entry[string]
 	canFinish := func(v *state.View) bool {
 		stored, _ = records.Get(v, listenerName)
-		return stored.Value == m.listener || v.Format >= state.RecordsFormat && v.Nodes.Has(m.ID)
+		return stored.Value == m.listener || v.Nodes.Has(m.ID)
 	}
 	for ctx.Err() == nil && control.Until(ctx, m, canFinish) && stored.Value != m.listener {
 		change := records.Put(listenerName, stored.Version, m.listener)

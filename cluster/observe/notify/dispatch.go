@@ -35,7 +35,6 @@ type dispatcher struct {
 	live    api.Live
 
 	passes  map[string]*pass // the latest, by destination
-	format  int              // of the log in those passes
 	senders map[string]*sender
 	results chan result
 	running sync.WaitGroup
@@ -123,27 +122,18 @@ func (d *dispatcher) plan(v *state.View, names []string) (items []state.Item) {
 	o := d.observe(v)
 	passes := map[string]*pass{}
 	for name, to := range destinations.All(v) {
-		passes[name] = advance(d.loadTopics(v, name), to.Value, o)
+		passes[name] = advance(loadTopics(v, name), to.Value, o)
 		items = append(items, storeTopics(v, name, passes[name].topics)...)
 	}
 	d.passes = passes
-	d.format = v.Format
 	return items
 }
 
-// loadTopics returns those of a destination. Until the log can store incidents, they come from the previous pass.
-func (d *dispatcher) loadTopics(v *state.View, name string) map[string]topic {
+// loadTopics returns those of a destination.
+func loadTopics(v *state.View, name string) map[string]topic {
 	all := map[string]topic{}
 	for key, e := range topics.Below(v, name+"/") {
 		all[key[len(name)+1:]] = e.Value
-	}
-	if previous := d.passes[name]; previous != nil && d.format < incidentsFormat {
-		for subject, kept := range previous.topics {
-			t := all[subject]
-			t.Incidents = kept.Incidents
-			t.Blips = kept.Blips
-			all[subject] = t
-		}
 	}
 	return all
 }
@@ -152,10 +142,6 @@ func (d *dispatcher) loadTopics(v *state.View, name string) map[string]topic {
 func storeTopics(v *state.View, name string, next map[string]topic) (items []state.Item) {
 	isKept := map[string]bool{}
 	for subject, t := range next {
-		if v.Format < incidentsFormat {
-			t.Incidents = nil
-			t.Blips = nil
-		}
 		key := name + "/" + subject
 		isKept[key] = !t.isEmpty()
 		if isKept[key] && !topics.Has(v, key, t) {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -21,9 +22,8 @@ import (
 
 // testCluster is a real state machine with a dispatcher and a receiver, on a simulated clock.
 type testCluster struct {
-	t      *testing.T
-	stop   func()
-	format int
+	t    *testing.T
+	stop func()
 
 	mu       sync.Mutex
 	state    *state.State
@@ -36,12 +36,8 @@ type testCluster struct {
 
 // withCluster has a webhook, which has no delay unless the settings do.
 func withCluster(t *testing.T, settings api.NotifySettings, test func(*testCluster)) {
-	withFormat(t, state.Format, settings, test)
-}
-
-func withFormat(t *testing.T, format int, settings api.NotifySettings, test func(*testCluster)) {
 	synctest.Test(t, func(t *testing.T) {
-		c := &testCluster{t: t, state: state.New(), changed: make(chan struct{}), stop: func() {}, format: format}
+		c := &testCluster{t: t, state: statetest.New(), changed: make(chan struct{}), stop: func() {}}
 		defer func() { c.stop() }()
 		c.elect()
 		c.apply(finished("earlier", state.Deployed))
@@ -79,7 +75,7 @@ func (c *testCluster) Changed(after uint64) <-chan struct{} {
 func (c *testCluster) Propose(_ context.Context, cmd state.Command) (state.Result, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	cmd.At, cmd.Format = time.Now(), cmp.Or(c.format, state.Format)
+	cmd.At, cmd.Format = time.Now(), state.Format
 	data, err := state.Encode(cmd)
 	if err != nil {
 		return state.Result{}, err
@@ -154,7 +150,7 @@ var (
 )
 
 func TestPreviewsAreNotObserved(t *testing.T) {
-	s := state.New()
+	s := statetest.New()
 	if _, err := s.Try(time.Now(), []state.Item{{
 		state.Set("apps#1", state.Source{Name: "apps#1", Trouble: &state.Reason{ID: "render.failed"}}),
 		state.Set("shop-pr-1", state.Stack{Name: "shop-pr-1", Source: "apps#1"}),
@@ -363,24 +359,6 @@ func TestPendingTimeSurvivesAnElection(t *testing.T) {
 		c.elect()
 		c.expect(25 * time.Second)
 		c.expect(5*time.Second, "node-lost n1 x1") // without a log entry to wake it
-	})
-}
-
-func TestOlderLogHasOnlyWhatWasSent(t *testing.T) {
-	withFormat(t, incidentsFormat-1, api.NotifySettings{Delay: new(manifest.Duration(defaultDelay))}, func(c *testCluster) {
-		c.apply(nodeLost)
-		if e, exists := topics.Get(c.View(), "ops/node/n1"); exists {
-			t.Errorf("a pending incident is stored: %+v", e.Value)
-		}
-		c.expect(defaultDelay, "node-lost n1 x1")
-		if e, _ := topics.Get(c.View(), "ops/node/n1"); e.Value.Open == nil || state.NewerField(e.Value, c.View().Format) != "" {
-			t.Errorf("stored %+v", e.Value)
-		}
-		c.elect()
-		c.expect(time.Hour)
-		c.locked(func() { c.format = incidentsFormat })
-		c.apply(nodeBack)
-		c.expect(time.Hour, "recovered n1 x1")
 	})
 }
 

@@ -13,8 +13,6 @@ import (
 
 const (
 	heartbeatInterval = time.Minute
-	// heartbeatFormat is the first log format with heartbeats. An older leader would post its messages to their URLs.
-	heartbeatFormat = 12
 	// maxMissedBeats is how many calls in a row may fail before that is a concern.
 	maxMissedBeats = 2
 )

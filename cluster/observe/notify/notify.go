@@ -137,16 +137,6 @@ func (n notifier) add(ctx context.Context, r feature.Request, spec api.NotifySpe
 	if !exists && len(destinationNames(v)) >= maxDestinations {
 		return api.Result{}, api.Conflictf("there are already %d destinations; remove one first", maxDestinations)
 	}
-	if spec.Logs && v.Format < state.MachinesFormat { // an older node would not mask them
-		return api.Result{}, api.Conflictf("destination %s: --logs needs gitopsd 0.8.0 on every node", spec.Name)
-	}
-	if spec.Type == api.NotifyHeartbeat && max(v.Format, v.Readable("")) < heartbeatFormat {
-		return api.Result{}, api.Conflictf("destination %s: a heartbeat needs every node to be upgraded first", spec.Name)
-	}
-	if isNew := spec.Delay != nil || pushServices[spec.Type] != nil; isNew && max(v.Format, v.Readable("")) < incidentsFormat {
-		return api.Result{}, api.Conflictf(
-			"destination %s: --delay and the types telegram, gotify and apprise need every node to be upgraded first", spec.Name)
-	}
 	sealed, err := n.host.Secrets.SealJSON(secretPrefix+spec.Name, spec.NotifyCredentials)
 	if err != nil {
 		return api.Result{}, err

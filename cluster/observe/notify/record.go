@@ -21,7 +21,6 @@ import (
 // This file keeps the record of incidents. Unlike a topic, it needs no destination and outlives the incident.
 
 const (
-	recordFormat   = 14 // the first log format whose leaders all keep the record
 	recordPause    = 5 * time.Second
 	outageInterval = 15 * time.Second // an outage can end without a log entry
 	reopenWindow   = 10 * time.Minute
@@ -59,9 +58,6 @@ type recording struct {
 // Record returns the changes that bring the record of incidents in stored up to date with v, and when more may be due
 // without a change of v, or zero. The two views differ only in a simulation.
 func Record(stored, v *state.View, e api.Evidence, logTime time.Time) ([]state.Item, time.Duration) {
-	if v.Format < recordFormat {
-		return nil, 0
-	}
 	e.Now = e.Now.UTC()
 	r := recording{observation: observe(v, e, logTime), stored: stored, view: v, present: map[string]bool{}}
 	r.entries = journal.Read(stored, "")

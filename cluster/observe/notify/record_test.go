@@ -163,26 +163,12 @@ func TestOpenRecordContinuesWithANewLeader(t *testing.T) {
 	})
 }
 
-func TestRecordBeginsAfterTheUpgrade(t *testing.T) {
-	withFormat(t, recordFormat-1, api.NotifySettings{}, func(c *testCluster) {
-		defer c.startRecorder()()
-		c.apply(nodeLost)
-		c.expect(time.Minute, "node-lost n1 x1")
-		c.expectRecord(time.Minute)
-		c.locked(func() { c.format = recordFormat })
-		c.apply(nodeLost)
-		c.expectRecord(time.Minute, "node n1 x1 sent (open)")
-		c.expect(time.Minute)
-	})
-}
-
 // recordStory shows conditions of [shopWith] to the recorder, one a minute.
 func recordStory(t *testing.T, s *state.State, now time.Time, story ...string) time.Time {
 	for _, conditions := range story {
 		now = now.Add(time.Minute)
 		e := shopWith(conditions, now)
 		v := *s.View()
-		v.Format = recordFormat
 		items, _ := Record(&v, &v, e, now)
 		if _, err := s.Try(now, items); err != nil {
 			t.Fatal(err)
@@ -217,7 +203,6 @@ func TestStandstillWithoutABootIsGray(t *testing.T) {
 	back := off.Add(time.Hour)
 	put(off, state.Event{Time: back, Kind: "standstill", Reason: state.Reason{ID: catalog.ClusterStandstill}})
 	v := *s.View()
-	v.Format = recordFormat
 	items, _ := Record(&v, &v, shopWith("well", back), off)
 	if _, err := s.Try(off, items); err != nil {
 		t.Fatal(err)
@@ -269,7 +254,6 @@ func TestPowerCutOfOneOfSeveralNodesIsAnOutage(t *testing.T) {
 	put(off, state.Set("n1", state.Node{Name: "n1", Booted: off}), state.Set(state.EventKey(off, 0), standstill))
 	for i, conditions := range []string{"starting", "well"} {
 		v, since := *s.View(), time.Duration(i)*time.Second
-		v.Format = recordFormat
 		items, _ := Record(&v, &v, shopWith(conditions, back.Add(since)), off.Add(since))
 		if _, err := s.Try(off.Add(since), items); err != nil {
 			t.Fatal(err)

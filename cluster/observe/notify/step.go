@@ -92,7 +92,7 @@ func (p *pass) finishTopic(subject string) {
 		return
 	}
 	t := p.topics[subject]
-	t.Open, t.Outages = t.openProblem()
+	t.Open, t.Outages = nil, nil // adoptOpenProblem has converted them
 	if _, exists := p.occurrences[subject]; !exists {
 		t.Sequence = 0
 		t.Last = ""

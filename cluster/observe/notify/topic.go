@@ -92,7 +92,7 @@ func (d destination) accepts(n notification) bool {
 type topic struct {
 	Incidents map[string]incident `json:"incidents,omitempty" since:"13"` // by part
 	Blips     []time.Time         `json:"blips,omitempty" since:"13"`     // log times
-	Open      *problem            `json:"open,omitempty"`                 // what was sent and has not ended
+	Open      *problem            `json:"open,omitempty"`                 // the notice of blips, or see adoptOpenProblem
 	Sequence  uint64              `json:"sequence,omitempty"`             // of the last queued occurrence
 	Last      string              `json:"last,omitempty"`                 // its identity, or the reason of the last blip
 	Pending   []notification      `json:"pending,omitempty"`              // not delivered yet

@@ -8,42 +8,30 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/observe/alerting"
-	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
-// This file exchanges firing incidents with the releases up to 0.9.0, which store one open problem for each subject.
+// This file converts the topics of the releases up to 0.9.0, which stored one open problem for each subject.
 
-// incidentsFormat is the first log format with incidents, delays, and the types telegram, gotify and apprise.
-const incidentsFormat = 13
-
-// formerFields are only written by those releases.
+// formerFields were only written by those releases.
 type formerFields struct {
 	Began      time.Time `json:"began,omitzero" since:"11"`
 	FlapsUntil time.Time `json:"flapsUntil,omitzero" since:"11"`
 }
 
-// openProblem returns [topic.Open] and [topic.Outages] for the firing incidents.
-func (t topic) openProblem() (open *problem, outages []string) {
-	for _, part := range state.Keys(t.Incidents) {
-		sent := t.Incidents[part].Sent
-		open = cmp.Or(open, sent)
-		if sent != nil && part != "" {
-			outages = append(outages, partMark(sent), outageMark(part), outageMark(part+" "+sent.Reason))
-		}
-	}
-	return open, outages
-}
-
-func outageMark(outage string) string { return "open:" + shortHash(outage) }
-
-func partMark(p *problem) string { return outageMark("part " + p.Fingerprint) }
+// partMark returns the entry of [topic.Outages] for a problem.
+func partMark(p *problem) string { return "open:" + shortHash("part "+p.Fingerprint) }
 
 // adoptOpenProblem turns a problem that was stored without an incident into a firing one. The other services that it
 // covers are firing too, but it gets only one recovery.
 func (p *pass) adoptOpenProblem(subject string) {
 	t := p.topics[subject]
-	if firing, _ := t.openProblem(); t.Open == nil || firing != nil || strings.HasPrefix(subject, blipPrefix) {
+	if t.Open == nil || strings.HasPrefix(subject, blipPrefix) {
 		return
+	}
+	for _, in := range t.Incidents {
+		if in.Sent != nil { // 0.10.0 and 0.11.0 store it as both
+			return
+		}
 	}
 	open := *t.Open
 	switch {

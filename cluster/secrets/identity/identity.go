@@ -64,9 +64,6 @@ func New(host feature.Host) feature.Feature {
 
 func (s service) set(ctx context.Context, r feature.Request, spec api.IdentitySpec) (api.Result, error) {
 	v := r.Leader.View()
-	if v.Readable(s.ID) < state.StoresFormat {
-		return api.Result{}, api.Conflictf("some nodes do not support this feature; upgrade gitopsd on all nodes")
-	}
 	e, _ := issuers.Get(v, singleton)
 	next := api.IdentityInfo{IdentitySettings: spec.IdentitySettings, Keys: e.Value.Keys}
 	var changes state.Item

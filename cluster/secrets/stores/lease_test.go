@@ -21,6 +21,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control/vault"
 	"github.com/gitopsd/gitopsd/cluster/store/seal"
 	"github.com/gitopsd/gitopsd/fixtures/conform/reader"
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/operate"
@@ -63,14 +64,13 @@ func (w *leaseWorld) ServeHTTP(out http.ResponseWriter, r *http.Request) {
 	}
 }
 
-func newLeaseWorld(t *testing.T, format int) *leaseWorld {
+func newLeaseWorld(t *testing.T) *leaseWorld {
 	t.Parallel()
-	w := &leaseWorld{world: &world{t: t, state: state.New()}}
+	w := &leaseWorld{world: &world{t: t, state: statetest.New()}}
 	server := httptest.NewServer(w)
 	t.Cleanup(server.Close)
 	key, err := seal.NewKey()
 	w.must(err)
-	w.raiseFormat(format)
 	w.must(commit(t.Context(), w,
 		state.Set("a", state.Node{
 			Name: "a", Role: state.RoleServer, SealKey: key.Public(), Block: "10.1.0.0/20", CPU: 4e9, Memory: 8 << 30,
@@ -90,12 +90,16 @@ func newLeaseWorld(t *testing.T, format int) *leaseWorld {
 	return w
 }
 
-func (w *leaseWorld) raiseFormat(format int) {
-	data, err := state.Encode(state.Command{Format: format})
-	w.must(err)
-	_, err = w.state.Apply(w.View().Index+1, 1, data)
-	w.must(err)
+// storeAsBeforeFormat7 has a path stored without types and markers, and postpones the conversion until endUpgrade. A
+// reference that needs the conversion keeps that form at each read.
+func (w *leaseWorld) storeAsBeforeFormat7(path string) {
+	read := manifest.StoreRead{Stack: "shop", Store: "vault", Path: path}
+	old := reference{StoreRead: read, Source: "shop", Lease: "expired"}
+	w.must(commit(w.t.Context(), w, references.Set(vault.StoreValuesName("shop", read), old)))
+	w.service.isUpgraded.Store(true)
 }
+
+func (w *leaseWorld) endUpgrade() { w.service.isUpgraded.Store(false) }
 
 const leasedServices = `
 services:
@@ -147,10 +151,10 @@ func (w *leaseWorld) specOf(release string) string {
 	return e.Value.Services["web"]
 }
 
-// start records a running task of a release, as a leader of the log's format does.
+// start records a running task of a release, as the leader does. Tasks from before log format 7 name no credentials.
 func (w *leaseWorld) start(id, release string) {
 	t := state.Task{ID: id, Stack: "shop", Service: "web", Spec: w.specOf(release), Desired: state.DesiredRun}
-	if w.View().Format >= state.CredentialsFormat {
+	if w.View().HasCredentials() {
 		t.Credentials = w.View().Index
 	}
 	w.must(commit(w.t.Context(), w, state.Set(id, t), state.Set(id, state.Report{Phase: state.PhaseRunning})))
@@ -201,7 +205,7 @@ func (w *leaseWorld) expectRevoked(when string, want ...string) {
 }
 
 func TestRotationChangesNoRelease(t *testing.T) {
-	w := newLeaseWorld(t, state.Format)
+	w := newLeaseWorld(t)
 	first, second := w.deploy("1", "db/creds"), w.deploy("2", "db/creds")
 	w.expectValues(second, 1)
 	w.rotate()
@@ -213,7 +217,7 @@ func TestRotationChangesNoRelease(t *testing.T) {
 }
 
 func TestLeaseOutlivesItsLastUser(t *testing.T) {
-	w := newLeaseWorld(t, state.Format)
+	w := newLeaseWorld(t)
 	release := w.deploy("1", "db/creds")
 	report := func(id string, r state.Report) { w.must(commit(t.Context(), w, state.Set(id, r))) }
 	w.start("shop/web.1.1", release)
@@ -237,7 +241,7 @@ func TestLeaseOutlivesItsLastUser(t *testing.T) {
 }
 
 func TestEarlierReleaseKeepsItsPath(t *testing.T) {
-	w := newLeaseWorld(t, state.Format)
+	w := newLeaseWorld(t)
 	old := w.deploy("1", "db/old/creds")
 	w.start("shop/web.1.1", old)
 	w.deploy("2", "db/new/creds")
@@ -260,7 +264,8 @@ func TestEarlierReleaseKeepsItsPath(t *testing.T) {
 }
 
 func TestUpgradeKeepsReleasesAndTasks(t *testing.T) {
-	w := newLeaseWorld(t, state.CredentialsFormat-1)
+	w := newLeaseWorld(t)
+	w.storeAsBeforeFormat7("db/creds")
 	w.deploy("1", "db/creds")
 	w.rotate()
 	held := w.deploy("2", "db/creds")
@@ -273,7 +278,7 @@ func TestUpgradeKeepsReleasesAndTasks(t *testing.T) {
 		t.Fatal("the earlier format has credential records")
 	}
 
-	w.raiseFormat(state.Format)
+	w.endUpgrade()
 	w.expectRevoked("after the upgrade", "lease1")
 	if w.deploy("3", "db/creds") != current {
 		t.Error("the upgrade changed the release")
@@ -311,7 +316,8 @@ func TestUpgradeMarksTheValuesOfRevokedLeases(t *testing.T) {
 }
 
 func TestUpgradeAddsNoTypes(t *testing.T) {
-	w := newLeaseWorld(t, state.CredentialsFormat-1)
+	w := newLeaseWorld(t)
+	w.storeAsBeforeFormat7("db/flags")
 	isTyped := func(path string) bool {
 		read := manifest.StoreRead{Stack: "shop", Store: "vault", Path: path}
 		_, err := w.service.Supply(t.Context(), w, "shop", []manifest.StoreRead{read}, true)
@@ -321,14 +327,14 @@ func TestUpgradeAddsNoTypes(t *testing.T) {
 		return listing.Value.Variables[0].JSON
 	}
 	before := isTyped("db/flags")
-	w.raiseFormat(state.Format)
+	w.endUpgrade()
 	if before || isTyped("db/flags") || !isTyped("db/others") {
 		t.Error("only a path that is read after the upgrade has types")
 	}
 }
 
 func TestFailingStoreIsRetriedWithBackoff(t *testing.T) {
-	w := newLeaseWorld(t, state.Format)
+	w := newLeaseWorld(t)
 	reads := []manifest.StoreRead{
 		{Stack: "blog", Store: "vault", Path: "db/flags"}, {Stack: "shop", Store: "vault", Path: "db/flags"},
 	}
@@ -380,7 +386,7 @@ func TestPeriodicTokenOfARole(t *testing.T) {
 }
 
 func TestOnlyASyncRereadsAFailingPath(t *testing.T) {
-	w := newLeaseWorld(t, state.Format)
+	w := newLeaseWorld(t)
 	reads := []manifest.StoreRead{{Stack: "shop", Store: "vault", Path: "db/flags"}}
 	isRead := func(ctx context.Context, isDown bool) bool {
 		w.vaultMu.Lock()

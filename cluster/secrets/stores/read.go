@@ -17,7 +17,7 @@ import (
 func (s *service) Supply(
 	ctx context.Context, leader control.State, source string, reads []manifest.StoreRead, keep bool,
 ) (unread []manifest.Problem, err error) {
-	if api.IsPreviewSource(source) || leader.View().Readable(s.ID) < state.StoresFormat {
+	if api.IsPreviewSource(source) {
 		return nil, nil
 	}
 	_ = s.upgradeLeases(ctx, leader) // the controller reports a failure, which must not hold the revision
@@ -216,12 +216,11 @@ func (s *service) fetch(
 		return nil, nil
 	}
 	// Types are part of a template's spec, so values from before log format 7 get them only with a change of their own.
-	isCurrentFormat := v.Format >= state.CredentialsFormat
-	isTyped := isCurrentFormat && (r.Typed || !r.Leased && r.Lease == "")
+	isTyped := r.Typed || !r.Leased && r.Lease == ""
 	if !isTyped {
 		set.Variables = untyped
 	}
-	set.Leased = got.LeaseID != "" && isCurrentFormat && !r.needsUpgrade()
+	set.Leased = got.LeaseID != "" && !r.needsUpgrade()
 	sealed, err := s.Secrets.SealJSON(key, set)
 	if err != nil {
 		return nil, err

@@ -118,9 +118,6 @@ func (s *service) lock(store string) (unlock func()) {
 
 func (s *service) set(ctx context.Context, r feature.Request, spec api.StoreSpec) (api.Result, error) {
 	v := r.Leader.View()
-	if v.Readable(s.ID) < state.StoresFormat {
-		return api.Result{}, api.Conflictf("some nodes do not support this feature; upgrade gitopsd on all nodes")
-	}
 	if spec.Kind == api.StoreCommand {
 		if _, err := s.command.resolve(); err != nil {
 			return api.Result{}, api.Conflictf("on %s, %v", v.NodeName(s.ID), err)

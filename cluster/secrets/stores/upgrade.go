@@ -19,7 +19,7 @@ func (r reference) needsUpgrade() bool { return r.Lease != "" && !r.Leased }
 // upgradeLeases converts the stacks that have leases of an earlier log format. The caller holds no lock.
 func (s *service) upgradeLeases(ctx context.Context, leader control.State) error {
 	v := leader.View()
-	if v.Format < state.CredentialsFormat || s.isUpgraded.Load() {
+	if s.isUpgraded.Load() {
 		return nil
 	}
 	for name := range definitions.All(v) { // sorted, and nobody else takes two

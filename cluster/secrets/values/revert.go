@@ -100,10 +100,7 @@ func (s store) keepPrevious(ctx context.Context, r feature.Request, e *edit) err
 
 // commit writes an edit together with the record that lets a deployment name its variables.
 func (s store) commit(ctx context.Context, r feature.Request, e *edit, message string, changes ...state.Change) (api.Result, error) {
-	if r.Canary && e.view.Format < state.ValuesFormat {
-		return api.Result{}, api.Conflictf("an older gitopsd in the cluster does not support --canary for a variable; upgrade all nodes")
-	}
-	if e.view.Format < state.TriggersFormat || e.scope.Preview || len(e.changed()) == 0 {
+	if e.scope.Preview || len(e.changed()) == 0 {
 		return r.Commit(ctx, message, changes...)
 	}
 	if r.Kind != api.RevertVariables.Kind { // a second revert must not bring the failed value back

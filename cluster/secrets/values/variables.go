@@ -80,9 +80,6 @@ func (s store) open(scope manifest.VariableScope) (*edit, error) {
 	if scope.Source = cmp.Or(scope.Source, defaultSource(v, scope.Stack)); scope.Source == "" {
 		return nil, api.Invalidf("cannot tell which source the variables belong to; add --source NAME")
 	}
-	if scope.Node != "" && v.Format < state.MachinesFormat { // an older server would apply them to all stacks
-		return nil, api.Conflictf("an older gitopsd in the cluster does not support variables of a node; upgrade all nodes")
-	}
 	var set manifest.VariableSet
 	stored, exists := v.Secrets.Get(vault.VariablesName(scope))
 	if exists {

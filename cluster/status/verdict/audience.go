@@ -24,7 +24,7 @@ func HiddenProblem(id string) state.Reason {
 	return state.Reason{ID: id, Message: "a cluster-wide problem may affect your stacks: " + next, Next: next}
 }
 
-// IsNotice reports whether older clients expect a concern among the notices.
+// IsNotice reports whether a status repeats a concern among its notices.
 func IsNotice(c Concern) bool { return c.Kind == ConcernFeature || c.named != nil }
 
 // Select returns the concerns that the reader may see. If it is scoped or has asked for one stack, only those that

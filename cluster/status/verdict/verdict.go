@@ -91,28 +91,6 @@ func AppliedProgress(p Progress, s *status.StackStatus) Progress {
 	return p
 }
 
-// OlderVerdict derives one from the status of a daemon up to 0.4.0, which sends none.
-func OlderVerdict(s *status.StackStatus, concerns []Concern) Verdict {
-	p := Progress{Stack: s.Name, Revision: s.Revision}
-	if len(s.Reasons) > 0 {
-		p.Reason = s.Reasons[0]
-	}
-	isBehind := s.Sync == status.OutOfSync
-	switch {
-	case s.Sync == status.Failed:
-		p.End = EndFailed
-	case s.Sync == status.Blocked, p.Reason.ID == catalog.StackWindow:
-		p.End = EndBlocked
-	case isBehind && p.Reason.ID == catalog.StackPinned:
-		p.End = EndPinned
-	case isBehind && p.Reason.ID == catalog.StackSuspended:
-		p.End = EndSuspended
-	case !s.Undecided:
-		p.endWith(s.Outcome)
-	}
-	return decide(p, s, concerns)
-}
-
 // OfService returns the ending of one service's part in the deployment, and why, if the service does not say so itself.
 // It is empty while the service rolls out, and while the stack has yet to show that it answers.
 func (v Verdict) OfService(stack status.StackStatus, svc status.ServiceStatus) (Ending, state.Reason) {

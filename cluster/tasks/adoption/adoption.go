@@ -26,9 +26,6 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// hostnameFormat is the first log format with [state.Task.Hostname].
-const hostnameFormat = 9
-
 type handlers struct {
 	feature.Host
 	images Images
@@ -80,7 +77,7 @@ func (h handlers) describeContainers(ctx context.Context, v *state.View, stack *
 	out.DependsOn = stack.DependsOn
 	out.Containers = map[string]api.ContainerLayout{}
 	out.Networks = networkLayouts(v, stack)
-	out.KeepsHostnames = v.Format >= hostnameFormat
+	out.KeepsHostnames = true
 	for i := range stack.Services {
 		for _, c := range stack.Services[i].StartOrder() {
 			mounts, err := h.mountsOf(ctx, out.DataRoot, stack, c)

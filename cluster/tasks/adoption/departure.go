@@ -62,11 +62,8 @@ func (h handlers) departure(ctx context.Context, _ api.Reader, q api.StackQuery)
 	if out.Layout, err = h.nodeLayout(ctx, v, q.Stack); err != nil {
 		return out, err
 	}
-	switch {
-	case out.Layout.IsEjected:
+	if out.Layout.IsEjected {
 		return out, api.Conflictf("stack %s is already ejected, so Docker has its newer data", q.Stack)
-	case v.Format < state.EjectFormat:
-		return out, api.Conflictf("eject needs log format %d; upgrade all nodes", state.EjectFormat)
 	}
 	if err := h.describeContainers(ctx, v, &stack, &out.Layout); err != nil {
 		return out, err

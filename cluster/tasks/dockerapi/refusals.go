@@ -30,7 +30,7 @@ type refusal struct {
 // refusals has one record per node.
 const refusals state.Records[[]refusal] = "docker-refusals"
 
-// unservedCalls has the first such call of each task, in one record per node. Older nodes would warn of it as a refusal.
+// unservedCalls has the first such call of each task, in one record per node.
 const unservedCalls state.Records[[]refusal] = "docker-unserved"
 
 func init() {
@@ -72,7 +72,7 @@ func (r *request) unserved() error {
 // record replicates a call of the client's task. Only a refusal replaces an earlier one.
 func (c *client) record(kind state.Records[[]refusal], latest refusal) {
 	v := c.View()
-	if c.task == "" || v.Format < state.RecordsFormat {
+	if c.task == "" {
 		return
 	}
 	c.refusalMu.Lock()

@@ -25,9 +25,6 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// Format is the first log format whose nodes all have this feature and the hook.
-const Format = 6
-
 const (
 	leases         state.Records[lease]               = "floating-address" // by address
 	reports        state.Records[map[string]report]   = "floating-report"  // on a node, by address
@@ -122,19 +119,8 @@ func settingsOf(v *state.View) state.Entry[api.AddressSettings] {
 	return e
 }
 
-// CheckFormat returns an error while the cluster has a node without this feature.
-func CheckFormat(v *state.View, self string) error {
-	if v.Readable(self) < Format {
-		return api.Conflictf("some nodes do not support this feature; upgrade gitopsd on all nodes")
-	}
-	return nil
-}
-
 func (s *service) add(ctx context.Context, r feature.Request, spec api.AddressSpec) (api.Result, error) {
 	v, addr := r.Leader.View(), netip.MustParseAddr(spec.Address) // validated by the API
-	if err := CheckFormat(v, s.ID); err != nil {
-		return api.Result{}, err
-	}
 	spec.Address = addr.String()
 	old, exists := leases.Get(v, spec.Address)
 	switch {
@@ -218,9 +204,6 @@ func move(ctx context.Context, r feature.Request, ref api.AddressRef) (api.Resul
 
 func (s *service) setSettings(ctx context.Context, r feature.Request, u api.AddressSettingsUpdate) (api.Result, error) {
 	v, next := r.Leader.View(), u.Settings
-	if err := CheckFormat(v, s.ID); err != nil {
-		return api.Result{}, err
-	}
 	ingress, old := routes.SettingsOf(v).Value, settingsOf(v)
 	claims := routes.NewClaims(v, func(*state.Stack) *manifest.Stack { return nil })
 	isNewPort := next.HealthPort != 0 && next.HealthPort != old.Value.HealthPort

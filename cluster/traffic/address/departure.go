@@ -66,9 +66,6 @@ func (s *service) amendNode(v *state.View, c *feature.NodeChange) error {
 	if !mustWithdraw && limit == 0 {
 		return nil
 	}
-	if err := CheckFormat(v, s.ID); err != nil {
-		return err
-	}
 	now, d := s.Now(), old.Value
 	if !exists {
 		d.BeginBy = now.Log.Add(withdrawalTimeout + settingsOf(v).Value.DrainDelay.Std())

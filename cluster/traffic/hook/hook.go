@@ -112,9 +112,6 @@ func describe(v *state.View) api.HookMessage {
 
 func (s service) set(ctx context.Context, r feature.Request, spec api.HookSpec) (api.Result, error) {
 	v := r.Leader.View()
-	if err := address.CheckFormat(v, s.ID); err != nil {
-		return api.Result{}, err
-	}
 	if spec.Command {
 		if _, err := s.command.resolve(); err != nil {
 			return api.Result{}, api.Conflictf("on %s, %v", v.NodeName(s.ID), err)

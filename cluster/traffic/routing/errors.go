@@ -195,9 +195,6 @@ func (c *errorCounter) watchedFrontends(v *state.View) (names []string) {
 func (c *errorCounter) count(ctx context.Context, v *state.View) time.Duration {
 	ctx, cancel := context.WithTimeout(ctx, checkInterval)
 	defer cancel()
-	if v.Format < state.AnswersFormat {
-		return 0
-	}
 	var stats ingress.Stats
 	var frontends []string
 	interval := time.Duration(0)

@@ -32,7 +32,7 @@ func (r *router) setSettings(ctx context.Context, req feature.Request, update ap
 			return api.Result{}, api.Conflictf("stack %s publishes port %d; choose another port", stack, port)
 		}
 	}
-	if err := r.checkNewerSettings(v, claims, &old.Value, &next); err != nil {
+	if err := checkUIHost(claims, &old.Value, &next); err != nil {
 		return api.Result{}, err
 	}
 	changes, err := r.credentialChanges(v, old.Value.DNSProvider, update)
@@ -47,12 +47,9 @@ func (r *router) setSettings(ctx context.Context, req feature.Request, update ap
 	return req.Commit(ctx, message, changes...)
 }
 
-func (r *router) checkNewerSettings(v *state.View, claims *routes.Claims, old, next *routes.IngressSettings) error {
-	isNewer := next.UIHost+next.ACMEChallenge != "" || len(next.WildcardDomains) > 0
+func checkUIHost(claims *routes.Claims, old, next *routes.IngressSettings) error {
 	publisher := cmp.Or(claims.Publisher(next.HTTPSPort), claims.Publisher(next.HTTPPort))
 	switch {
-	case isNewer && v.Readable(r.ID) < state.HostSettingsFormat:
-		return api.Conflictf("an older gitopsd in the cluster does not know this setting; upgrade all nodes first")
 	case next.UIHost == "" || next.UIHost == old.UIHost:
 	case claims.HostUser(next.UIHost) != "":
 		return api.Conflictf("stack %s has a route for %s; choose another host", claims.HostUser(next.UIHost), next.UIHost)

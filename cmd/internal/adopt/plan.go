@@ -121,13 +121,8 @@ func (p *plan) addImage(c container, wanted string) {
 func (p *plan) addHostname(c container, target api.ContainerLayout) {
 	hasData := slices.ContainsFunc(c.Mounts, func(m mount) bool { return m.RW && !m.isDockerSocket() })
 	isGenerated := c.Config.Hostname != "" && strings.HasPrefix(c.ID, c.Config.Hostname)
-	switch {
-	case !hasData || !isGenerated || target.Service != c.service():
-	case p.layout.KeepsHostnames:
+	if hasData && isGenerated && target.Service == c.service() {
 		p.hostnames = append(p.hostnames, api.AdoptedHostname{Service: c.service(), Slot: c.slot(), Name: c.Config.Hostname})
-	default:
-		p.differ("service %s would get another host name, by which a program may find its data; "+
-			"upgrade all nodes, or commit `hostname: %s`", c.service(), c.Config.Hostname)
 	}
 }
 

@@ -60,7 +60,6 @@ var beginnings = map[string]func(w *world) bool{
 	"failover": func(w *world) bool { return w.requestFailover() == nil },
 	"drain": func(w *world) bool {
 		id := w.standby().ID
-		w.format = state.Format
 		if w.setAvailability("n1", state.Drained); w.get(id).Phase == CatchingUp {
 			w.finish(id)
 		}

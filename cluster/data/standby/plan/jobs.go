@@ -75,9 +75,6 @@ func describeRuns(runs []state.Task) (names []string) {
 
 // markUndone returns the changes that keep the jobs Degraded until they run again.
 func markUndone(v *state.View, s *Standby, runs []state.Task) (item state.Item) {
-	if v.Format < state.CausesFormat {
-		return nil
-	}
 	for _, t := range runs {
 		message := fmt.Sprintf("the failover of %s may have undone its run for revision %s, which had not ended when the "+
 			"copy was made", s.Name(), t.Revision)

@@ -57,7 +57,7 @@ func isKept(v *state.View, vol state.Volume) bool {
 // knowing yet, so that takes one more pass, which proves that the original is there.
 func (p *planner) isDispensable(s *Standby) bool {
 	last := s.Copy(p.v)
-	if p.v.Format < state.CausesFormat || last.Taken.IsZero() || nodes.IsLost(p.v, s.To) ||
+	if last.Taken.IsZero() || nodes.IsLost(p.v, s.To) ||
 		!slices.ContainsFunc(s.Volumes, func(vol state.Volume) bool { return isKept(p.v, vol) }) {
 		return true
 	}

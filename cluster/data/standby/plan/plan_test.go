@@ -8,6 +8,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/data/workflow"
 	"github.com/gitopsd/gitopsd/cluster/disk/volumeid"
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/lease"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
@@ -20,14 +21,13 @@ const oldTask = "shop/db.1.1"
 // world is a database on n1 with an automatic standby. Only the planner and the test change it.
 type world struct {
 	*state.State
-	t      *testing.T
-	now    plan.Now
-	format int // of the log; 0 leaves it
+	t   *testing.T
+	now plan.Now
 }
 
 func newWorld(t *testing.T) *world {
 	start := time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
-	w := &world{State: state.New(), t: t, now: plan.Now{Log: start, Wall: start}}
+	w := &world{State: statetest.New(), t: t, now: plan.Now{Log: start, Wall: start}}
 	db := manifest.Service{
 		Name: "db", Replicas: 1, Exclusive: true,
 		Standby:    &manifest.Standby{MaxAge: manifest.Duration(time.Minute), Automatic: true},
@@ -56,7 +56,7 @@ func task(stack, spec string) state.Change {
 
 func (w *world) put(changes ...state.Change) {
 	w.t.Helper()
-	data, err := state.Encode(state.Command{Format: w.format, At: w.now.Log, Items: []state.Item{changes}})
+	data, err := state.Encode(state.Command{At: w.now.Log, Items: []state.Item{changes}})
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -377,7 +377,6 @@ func (w *world) expectCopy(node, reason string) {
 func newRoomyWorld(t *testing.T) *world {
 	w := newWorld(t)
 	w.report(w.now.Wall)
-	w.format = state.Format
 	w.put(state.Set("n3", state.Node{Name: "n3"}), state.Set("n4", state.Node{Name: "n4"}))
 	return w
 }

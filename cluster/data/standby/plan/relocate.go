@@ -54,12 +54,12 @@ func (p *planner) relocate(s *Standby) {
 		s.Full = nil
 	default:
 		other, _ := chooseNode(p.v, s, append([]string{s.To}, s.Full...)...)
-		switch isOlderLeaderPossible := p.v.Format < state.CausesFormat; {
+		switch {
 		case other == "":
 			s.Full = nil // they may have room by now
-		case isMisplaced && (isEmpty || isOlderLeaderPossible):
+		case isMisplaced && isEmpty:
 			s.Phase = Dropping
-		case !isOlderLeaderPossible:
+		default:
 			p.add(Standby{
 				Stack: s.Stack, Service: s.Service, Slot: s.Slot, Policy: s.Policy, Volumes: s.Volumes, Roots: s.Roots,
 				Phase: Copying, To: other, Restored: s.Restored, Replaces: s.ID,

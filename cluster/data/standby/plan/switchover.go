@@ -37,8 +37,6 @@ func checkSwitch(v *state.View, s *Standby) string {
 // checkOriginal returns why From cannot send a last pass, or "".
 func checkOriginal(v *state.View, s *Standby) string {
 	switch {
-	case v.Format < state.CausesFormat:
-		return "some nodes run an older version"
 	case nodes.IsLost(v, s.From()):
 		return v.NodeName(s.From()) + " is unreachable"
 	case s.isOriginalMissing(v):
@@ -167,7 +165,7 @@ func (s *Standby) defersDrain(v *state.View) bool {
 // syncCovers returns the changes that publish what the standby can do.
 func syncCovers(v *state.View, s *Standby) (item state.Item) {
 	var users map[string]state.Hold
-	if s.IsActive() && s.Replaces == "" && v.Format >= state.CausesFormat {
+	if s.IsActive() && s.Replaces == "" {
 		users = s.Volumes.Holds(v, s.Stack)
 	}
 	for name, e := range volumes.StandbyCovers.All(v) {
