@@ -31,6 +31,8 @@ type Client struct {
 	hasResponded atomic.Bool // the daemon has responded at least once
 	isConsistent atomic.Bool // every read is confirmed by the leader
 	age          atomic.Int64
+
+	needsAgentCheck atomic.Bool // see RefuseOutdatedAgent
 }
 
 // NewClient returns a client of the daemon on a Unix socket. It connects at the first request.
@@ -93,7 +95,7 @@ func NewRequestID() string {
 
 // Version returns the daemon's version and identity.
 func (c *Client) Version(ctx context.Context) (Version, error) {
-	return ask[Version](ctx, c, "GET", "/v1/version", nil, nil)
+	return ask[Version](ctx, c, "GET", versionPath, nil, nil)
 }
 
 // Status returns the status of a stack, or of all stacks if the name is empty.
@@ -377,8 +379,28 @@ func (c *Client) decodeResponse(ctx context.Context, method, path string, q url.
 	return nil
 }
 
-// do sends a request and turns a refusal into an *Error.
+// do is send with the check of the agent. The response to a read usually makes that check unnecessary.
 func (c *Client) do(ctx context.Context, method, path string, q url.Values, body any, header http.Header) (*http.Response, error) {
+	if method != "GET" {
+		if err := c.checkAgent(ctx); err != nil {
+			return nil, err
+		}
+	}
+	resp, err := c.send(ctx, method, path, q, body, header)
+	if path == versionPath || !c.hasResponded.Load() {
+		return resp, err
+	}
+	if refusal := c.checkAgent(ctx); refusal != nil {
+		if err == nil {
+			_ = resp.Body.Close()
+		}
+		return nil, refusal
+	}
+	return resp, err
+}
+
+// send sends a request and turns a refusal into an *Error.
+func (c *Client) send(ctx context.Context, method, path string, q url.Values, body any, header http.Header) (*http.Response, error) {
 	var in io.Reader
 	if body != nil {
 		b, err := json.Marshal(body)
@@ -410,6 +432,9 @@ func (c *Client) do(ctx context.Context, method, path string, q url.Values, body
 		return nil, c.unreachable(ctx, err)
 	}
 	c.hasResponded.Store(true)
+	if resp.Header.Get(headerFormat) != "" {
+		c.needsAgentCheck.Store(false)
+	}
 	age, _ := strconv.ParseInt(resp.Header.Get(headerAge), 10, 64) // absent: 0
 	c.age.Store(age)
 	if resp.StatusCode < http.StatusBadRequest {

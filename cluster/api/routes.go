@@ -82,7 +82,7 @@ func (s *Server) table() []route {
 			return rt.Handler(w, r, s.readerFor(r))
 		}})
 	}
-	return list
+	return withFormatHeader(list)
 }
 
 func (s *Server) readerFor(r *http.Request) Reader {

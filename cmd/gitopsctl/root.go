@@ -251,6 +251,7 @@ func (c *cli) prepare() error {
 func (c *cli) daemon() *api.Client {
 	if c.client == nil {
 		c.client = c.connect()
+		c.client.RefuseOutdatedAgent()
 		if c.exact {
 			c.client.AskLeader()
 		}

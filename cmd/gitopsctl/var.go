@@ -121,7 +121,7 @@ Exit codes: 0 success, 2 error.`,
 
 // keepUnchangedPlain marks the variables that are stored in clear text with the same value.
 func (c *cli) keepUnchangedPlain(ctx context.Context, set *manifest.VariableSet) error {
-	info, err := api.ListValues.Call(ctx, c.connect(), api.ValuesQuery{Source: set.Source})
+	info, err := api.ListValues.Call(ctx, c.daemon(), api.ValuesQuery{Source: set.Source})
 	if err != nil {
 		return err
 	}
