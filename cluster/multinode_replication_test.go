@@ -81,7 +81,7 @@ func TestFilesComeToWhoLacksThem(t *testing.T) {
 			return digest
 		}
 		file, inside := put("worker_processes 1;"), put("<h1>hello</h1>")
-		dir := put(string(blob.Listing([]manifest.ListingEntry{{Path: "www/index.html", Digest: inside}})))
+		dir := put(string(manifest.Canonical([]manifest.ListingEntry{{Path: "www/index.html", Digest: inside}})))
 		spec := state.Spec{Service: manifest.Service{Name: "web", Containers: []manifest.Container{{Name: "web", Image: "web:1", Mounts: []manifest.Mount{
 			{Kind: manifest.MountContent, Target: "/etc/nginx.conf", Digest: file}, {Kind: manifest.MountContent, Target: "/srv", Digest: dir, Dir: true},
 		}}}}}

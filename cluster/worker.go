@@ -27,7 +27,7 @@ func (n *Node) newWorker(w worker.Config) *worker.Worker {
 	return connected
 }
 
-// workerLog implements [worker.Log].
+// workerLog implements the Log of [worker.Config].
 type workerLog struct{ *Node }
 
 var (

@@ -27,9 +27,9 @@ type Config struct {
 	Peers     runtime.Peers // nil = images come from registries only
 	Inspector runtime.Inspector
 	Network   Network
-	Content   Content
+	Content   taskrun.Content
 	Originals Originals // nil = edits of mounted files go unnoticed
-	Log       Log
+	Log       taskrun.Log
 	// OpenSecret unseals a value on this node. The caller owns the bytes.
 	OpenSecret func(s state.Secret) ([]byte, error)
 	Leases     Leases // nil = no exclusive task is started
@@ -73,24 +73,6 @@ type Names interface {
 	SetNames(ctx context.Context, n network.Names) error
 	Established(ctx context.Context, backend netip.Addr, ports ...uint16) (int, error)
 	Requests(ctx context.Context, task string) (network.Requests, error)
-}
-
-// Content provides repository files for containers to mount. cluster/store/blob implements it.
-type Content interface {
-	// Materialise returns the path of a read-only file, or directory tree, with the content of the digest.
-	Materialise(ctx context.Context, digest string, dir, exec bool) (path string, err error)
-}
-
-// Log is the node's replica of the Raft log, and accepts its reports.
-type Log interface {
-	View() *state.View
-	Changed(after uint64) <-chan struct{}
-	// Settled reports whether the replica has everything that was decided before this agent started. Once true, it
-	// stays true.
-	Settled() bool
-	// Report proposes items and their events on behalf of this node. After an error, the caller must propose them
-	// again.
-	Report(ctx context.Context, items []state.Item, events []state.Event) error
 }
 
 // Leases limit how long the exclusive tasks of this node may run. cluster/keeper/lease implements it.

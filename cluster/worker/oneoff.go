@@ -4,9 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"strings"
 
-	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -14,16 +12,6 @@ import (
 
 // This file makes the command of a session the first process of a one-off task. The command may hold secrets, so it is
 // not in the Raft log, and the task's actions wait for the session. The command therefore never runs twice.
-
-// ExecOneOff runs a command in a running container, after the entrypoint if that is not nil.
-//
-// Deprecated: the command is now the first process of its one-off task. Use [Worker.RunSession].
-func (w *Worker) ExecOneOff(ctx context.Context, c runtime.Container, entrypoint *string, req runtime.ExecRequest) (code int, err error) {
-	if entrypoint != nil {
-		req.Command = append(strings.Fields(*entrypoint), req.Command...)
-	}
-	return w.Exec(ctx, c.ID, req)
-}
 
 // awaitOneOffStart waits until the task of a session has started. It returns the first failure, because a user is waiting.
 func (w *Worker) awaitOneOffStart(ctx context.Context, s *taskrun.ActiveSession) error {

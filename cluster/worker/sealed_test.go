@@ -14,7 +14,7 @@ import (
 )
 
 type fixedView struct {
-	Log
+	taskrun.Log
 	view *state.View
 }
 

@@ -138,10 +138,3 @@ func mountsOfStack(view *state.View, stack string) (mounts []manifest.Mount) {
 	}
 	return mounts
 }
-
-// SweepCheckouts calls [Worker.SweepWorkCopies].
-//
-// Deprecated: Use [Worker.SweepWorkCopies].
-func (w *Worker) SweepCheckouts(ctx context.Context) ([]volumes.WrittenFiles, error) {
-	return w.SweepWorkCopies(ctx)
-}

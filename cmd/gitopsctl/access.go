@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/api/report"
 	"github.com/gitopsd/gitopsd/cluster/transport/trust"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -95,14 +96,14 @@ func (c *cli) accessListCmd() *cobra.Command {
 		`List the access tokens by name, with their roles, stacks and expiry times.`,
 		table{columns: []string{"NAME", "ROLE", "STACKS", "EXPIRES"}, wide: []string{"ID", "CREATED", "CREATED BY"}},
 		(*api.Client).Access, func(t *table, a api.AccessInfo) {
-			stacks, ends := cell{"all", plain}, cell{"never", plain}
+			stacks, ends := cell{"all", report.Plain}, cell{"never", report.Plain}
 			if len(a.Stacks) > 0 {
 				stacks = text(strings.Join(a.Stacks, " "))
 			}
 			if !a.Expires.IsZero() {
 				ends = text(a.Expires.UTC().Format(time.RFC3339))
 				if !c.now().Before(a.Expires) {
-					ends.style = warn
+					ends.style = report.Warn
 				}
 			}
 			t.add(a.ID, text(a.Name), text(string(a.Role)), stacks, ends, text(a.ID), text(c.when(a.Made)), text(a.By))

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/api/report"
 )
 
 func (c *cli) addressCmd() *cobra.Command {
@@ -124,7 +125,7 @@ func (c *cli) addressListCmd() *cobra.Command {
 		head, list, func(t *table, a api.AddressInfo) {
 			problem, message, link := text(""), "", a.Interface
 			if len(a.Problems) > 0 {
-				problem, message = cell{a.Problems[0].ID, bad}, a.Problems[0].Message
+				problem, message = cell{a.Problems[0].ID, report.Bad}, a.Problems[0].Message
 			}
 			if a.Routed {
 				link = "(routed)"
@@ -143,7 +144,7 @@ func (c *cli) addressRecordsCmd() *cobra.Command {
 	head := table{columns: []string{"HOST", "ADDRESSES", "REASON"}, wide: []string{"MESSAGE"}}
 	cmd := listCmd(c, "List the DNS records of routes", "List the A and AAAA records that gitopsd has published.",
 		head, list, func(t *table, r api.DNSRecordInfo) {
-			t.add(r.Host, text(r.Host), text(strings.Join(r.Addresses, ",")), cell{r.Problem.ID, bad}, text(r.Problem.Message))
+			t.add(r.Host, text(r.Host), text(strings.Join(r.Addresses, ",")), cell{r.Problem.ID, report.Bad}, text(r.Problem.Message))
 		})
 	cmd.Use, cmd.Aliases, cmd.Example = "records", nil, "  gitopsctl address records"
 	return cmd

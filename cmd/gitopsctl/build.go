@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/api/report"
 )
 
 func (c *cli) buildCmd() *cobra.Command {
@@ -79,7 +80,7 @@ func (c *cli) printBuildLog(ctx context.Context, q api.BuildLogQuery) error {
 			all = append(all, lines.Text())
 			continue
 		}
-		fmt.Fprintln(c.out, cleanLine(lines.Text()))
+		fmt.Fprintln(c.out, report.CleanLine(lines.Text()))
 		if err := c.flush(); err != nil {
 			return err
 		}

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/api/report"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -102,7 +103,7 @@ func (c *cli) siteTable(sites []state.Site) *table {
 	for _, s := range sites {
 		result := word(string(s.Grade))
 		if s.Grade == state.SiteDoubted {
-			result = cell{"inconclusive", warn}
+			result = cell{"inconclusive", report.Warn}
 		}
 		if s.Grade == state.SiteWorking && s.CertificateWarning() != "" {
 			result = text("certificate " + string(s.Certificate.Status))

@@ -60,7 +60,7 @@ func errorText(err error) string {
 	if errors.Is(err, context.DeadlineExceeded) {
 		return "timed out"
 	}
-	return cleanLine(err.Error())
+	return report.CleanLine(err.Error())
 }
 
 type contextStatus struct {
@@ -168,7 +168,7 @@ func (c *cli) planAllContexts(ctx context.Context, o planOptions) error {
 		if c.output == "markdown" {
 			fmt.Fprintf(c.out, "## Context `%s`\n\n", r.Context)
 		} else {
-			fmt.Fprintln(c.out, c.paint(bold, "Context "+r.Context))
+			fmt.Fprintln(c.out, c.paint(report.Bold, "Context "+r.Context))
 		}
 		switch {
 		case r.Plan == nil:
@@ -228,7 +228,7 @@ func (c *cli) clusterFlag(ctx context.Context) string {
 	if info.Cluster == "" {
 		return ""
 	}
-	name := cleanLine(info.Cluster)
+	name := report.CleanLine(info.Cluster)
 	if !regexp.MustCompile(`^[\w.-]+$`).MatchString(info.Cluster) {
 		return " --cluster '" + strings.ReplaceAll(name, "'", `'\''`) + "'"
 	}

@@ -71,7 +71,7 @@ func (c *cli) diff(ctx context.Context, stack string, onlyReachable bool) error 
 		err = c.printData(list(all))
 	case c.output == "name":
 		for _, d := range found {
-			fmt.Fprintln(c.out, cleanLine(d.Task))
+			fmt.Fprintln(c.out, report.CleanLine(d.Task))
 		}
 	case len(all) == 0 && !refused:
 		c.noteWrapped(same)
@@ -118,7 +118,7 @@ func (c *cli) noteUnchecked(all []api.Difference) {
 // describeNode returns " on NODE", or nothing for an entry without a node.
 func describeNode(d api.TaskDrift) string {
 	if node := cmp.Or(d.NodeName, d.Node); node != "" {
-		return " on " + cleanLine(node)
+		return " on " + report.CleanLine(node)
 	}
 	return ""
 }
@@ -145,8 +145,8 @@ func (c *cli) writeDifferences(all []api.Difference) {
 	for i, d := range all {
 		if i == 0 || all[i-1].Stack != d.Stack || all[i-1].Reason != d.Reason {
 			cause, next := api.SplitReason(d.Reason)
-			c.textReport().Headline(bold, cleanLine(d.Stack),
-				reason(state.Reason{ID: d.Reason.ID, Message: "differs from " + cmp.Or(report.Commit(d.Git), "Git")}))
+			c.textReport().Headline(report.Bold, report.CleanLine(d.Stack),
+				report.Reason(state.Reason{ID: d.Reason.ID, Message: "differs from " + cmp.Or(report.Commit(d.Git), "Git")}))
 			c.textReport().Details(report.Detail{Label: "cause", Text: cause}, report.Detail{Label: "next", Text: next})
 		}
 		if d.Service != "" {
@@ -157,7 +157,7 @@ func (c *cli) writeDifferences(all []api.Difference) {
 			if len(d.Tasks) > 0 {
 				what += " in " + report.Plural(len(d.Tasks), "task")
 			}
-			fmt.Fprintln(c.out, c.paint(bold, cleanLine(d.Task))+cleanLine(what))
+			fmt.Fprintln(c.out, c.paint(report.Bold, report.CleanLine(d.Task))+report.CleanLine(what))
 		}
 		c.writeSides(d.TaskDrift)
 	}
@@ -173,9 +173,9 @@ func (c *cli) writeDrift(d api.TaskDrift) {
 	case len(d.Drift) > 0 && d.Drift[0].Kind == api.DriftFile && d.Drift[0].Want == api.WantWritten:
 		what = "written on the node; kept until a commit changes the same file"
 	case len(d.Drift) > 0 && d.Drift[0].Kind == api.DriftFile:
-		what = "edited on the node; `gitopsctl restart " + cleanLine(d.Stack+"/"+d.Service) + "` restores the files"
+		what = "edited on the node; `gitopsctl restart " + report.CleanLine(d.Stack+"/"+d.Service) + "` restores the files"
 	}
-	fmt.Fprintf(c.out, "%s%s (%s)\n", c.paint(bold, cleanLine(d.Task)), describeNode(d), what)
+	fmt.Fprintf(c.out, "%s%s (%s)\n", c.paint(report.Bold, report.CleanLine(d.Task)), describeNode(d), what)
 	c.writeSides(d)
 }
 
@@ -193,19 +193,19 @@ func (c *cli) writeSides(d api.TaskDrift) {
 		if f.Kind == "stranger" {
 			label = "unmanaged interface"
 		}
-		title := strings.TrimSpace(c.paint(warn, cleanLine(label)) + " " + cleanLine(f.Path))
+		title := strings.TrimSpace(c.paint(report.Warn, report.CleanLine(label)) + " " + report.CleanLine(f.Path))
 		switch f.Kind {
 		case api.DriftFile:
-			fmt.Fprintf(c.out, "  mounted files (%s, %s)\n", c.paint(bad, "- running"), c.paint(good, "+ Git"))
+			fmt.Fprintf(c.out, "  mounted files (%s, %s)\n", c.paint(report.Bad, "- running"), c.paint(report.Good, "+ Git"))
 			c.textReport().Diff(f.Have, "    ")
 			continue
 		case api.DriftField:
-			title = cleanLine(f.Path)
+			title = report.CleanLine(f.Path)
 		}
 		fmt.Fprintln(c.out, "  "+title)
 		if f.Want != "" || f.Have != "" {
-			fmt.Fprintln(c.out, c.paint(bad, "    - running: "+cmp.Or(cleanLine(f.Have), "none")))
-			fmt.Fprintln(c.out, c.paint(good, "    + Git:     "+cmp.Or(cleanLine(f.Want), "none")))
+			fmt.Fprintln(c.out, c.paint(report.Bad, "    - running: "+cmp.Or(report.CleanLine(f.Have), "none")))
+			fmt.Fprintln(c.out, c.paint(report.Good, "    + Git:     "+cmp.Or(report.CleanLine(f.Want), "none")))
 		}
 	}
 }

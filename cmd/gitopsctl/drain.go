@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/api/report"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
 )
@@ -129,7 +130,7 @@ func (c *cli) drainAndWait(ctx context.Context, op api.Operation, moved []string
 	}
 	for _, svc := range progress.degraded {
 		c.note("WARNING: %s/%s has %d of %s ready: %s", svc.Stack, svc.Name, svc.Ready, plural(svc.Desired, "task"),
-			reason(svc.Reason))
+			report.Reason(svc.Reason))
 	}
 	for _, s := range progress.unswitched {
 		c.note("WARNING: %s did not switch over, and its data is still on %s: %s", standbyName(s), s.From,

@@ -15,6 +15,7 @@ import (
 	"github.com/google/renameio/v2/maybe"
 	"github.com/spf13/cobra"
 
+	"github.com/gitopsd/gitopsd/cluster/api/report"
 	"github.com/gitopsd/gitopsd/sync/compose"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -69,12 +70,12 @@ Exit codes: 0 success, 2 error.`
 			return c.printData(list(files))
 		}
 		for _, file := range files {
-			fmt.Fprintln(c.out, "edited", cleanLine(file))
+			fmt.Fprintln(c.out, "edited", report.CleanLine(file))
 		}
 		if len(files) == 0 {
 			c.note("nothing to change")
 		} else if commit {
-			fmt.Fprintf(c.out, "committed %s: %s\n", id, cleanLine(subject))
+			fmt.Fprintf(c.out, "committed %s: %s\n", id, report.CleanLine(subject))
 		}
 		return nil
 	})

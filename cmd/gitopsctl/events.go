@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/api/report"
 	"github.com/gitopsd/gitopsd/cmd/internal/output"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -135,7 +136,7 @@ func (c *cli) writeEvent(e api.EventInfo, words []lastWords) error {
 	if e.Revision.Commit != "" {
 		line += " " + revision(e.Revision)
 	}
-	_, err := fmt.Fprintln(c.out, strings.TrimRight(cleanLine(line+who)+": "+reason(e.Reason), ": "))
+	_, err := fmt.Fprintln(c.out, strings.TrimRight(report.CleanLine(line+who)+": "+report.Reason(e.Reason), ": "))
 	c.writeLastWords(words)
 	return err
 }

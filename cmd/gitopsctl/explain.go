@@ -95,7 +95,7 @@ func (c *cli) writeEntry(ctx context.Context, e explain.Entry) error {
 	if c.structured() {
 		return c.printData(e)
 	}
-	fmt.Fprintf(c.out, "%s: %s\n\n%s\n", c.paint(bold, cleanLine(e.ID)), cleanLine(e.Title),
+	fmt.Fprintf(c.out, "%s: %s\n\n%s\n", c.paint(report.Bold, report.CleanLine(e.ID)), report.CleanLine(e.Title),
 		report.Wrap(report.CleanText(e.Text), 100))
 	if isPolicyRule(e.ID) {
 		c.writeExemption(ctx, e.ID)
@@ -124,7 +124,7 @@ func (c *cli) writeExemption(ctx context.Context, rule string) {
 			continue
 		}
 		for _, p := range s.Problems {
-			subject := fmt.Sprintf("%s\n      source: %q\n      stack: %q", cleanLine(p.Rule), team.Of(s.Source), s.Name)
+			subject := fmt.Sprintf("%s\n      source: %q\n      stack: %q", report.CleanLine(p.Rule), team.Of(s.Source), s.Name)
 			if p.Service != "" {
 				subject += fmt.Sprintf("\n      service: %q", p.Service)
 			}
@@ -138,16 +138,16 @@ func (c *cli) writeExemption(ctx context.Context, rule string) {
 		}
 	}
 	if len(subjects) == 0 {
-		subjects = []string{cleanLine(rule) + "\n      stack: STACK # no deployed commit has this finding, so take both names from the plan\n      service: SERVICE"}
+		subjects = []string{report.CleanLine(rule) + "\n      stack: STACK # no deployed commit has this finding, so take both names from the plan\n      service: SERVICE"}
 	}
 	file := "/etc/gitopsd/policy/" + policy.ExemptionsFile
 	activation := "If the agent has --policy, use that directory: it applies within seconds. Otherwise run:\n\n" +
 		"  sudo gitopsd install --policy /etc/gitopsd/policy"
 	if i := slices.IndexFunc(status.Sources, func(s api.SourceStatus) bool { return s.Policy }); i >= 0 {
-		name := cleanLine(status.Sources[i].Name)
+		name := report.CleanLine(status.Sources[i].Name)
 		file, activation = policy.ExemptionsFile+" in the source "+name, "Then push it and run:\n\n  gitopsctl sync "+name
 	} else if info, _ := api.GetPolicy.Call(ctx, c.daemon(), struct{}{}); info.Source != "" { // outside the token's scope
-		file = policy.ExemptionsFile + " in the source " + cleanLine(info.Source)
+		file = policy.ExemptionsFile + " in the source " + report.CleanLine(info.Source)
 		activation = "Ask an administrator to push it."
 	}
 	fmt.Fprintf(c.out, "\nTo allow it anyway, add this to %s:\n\n  exemptions:\n", file)

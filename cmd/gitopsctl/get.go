@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/api/report"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
@@ -197,9 +198,9 @@ func taskTable(c *cli, services []status.ServiceStatus, all bool) *table {
 func phaseOf(r state.Report) cell {
 	switch {
 	case r.Reason.ID == catalog.ImageMissing && !r.Running():
-		return cell{"image not found", bad}
+		return cell{"image not found", report.Bad}
 	case r.Phase == state.PhaseWaiting && r.Retry && r.Reason.ID != "" && r.Reason.ID == r.Ended.ID:
-		return cell{"restarting", bad}
+		return cell{"restarting", report.Bad}
 	}
 	return word(cmp.Or(string(r.Phase), "pending"))
 }
@@ -258,10 +259,10 @@ func (c *cli) getVolumes(ctx context.Context, stack string) error {
 	for _, v := range vols {
 		used := cell{text: "yes"}
 		if v.Orphan {
-			used = cell{"no", warn}
+			used = cell{"no", report.Warn}
 		}
 		if v.Copy != "" {
-			used = cell{used.text + " (" + string(v.Copy) + ")", warn}
+			used = cell{used.text + " (" + string(v.Copy) + ")", report.Warn}
 		}
 		if v.Removing != nil {
 			used.text = "removing"

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/api/report"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -51,7 +52,7 @@ Exit codes: 0 success, 2 error.`,
 				return err
 			}
 			if h.Pinned != nil && h.Pinned.ID != catalog.RolloutRolledback && (h.Held == nil || h.Held.Reason != *h.Pinned) && !c.structured() && c.output != "name" {
-				fmt.Fprintf(c.out, "\nPinned: %s\n", reason(*h.Pinned))
+				fmt.Fprintf(c.out, "\nPinned: %s\n", report.Reason(*h.Pinned))
 			}
 			if len(h.Outcomes) > 0 && failed(h.Outcomes[0]) && !c.structured() {
 				task := h.Outcomes[0].Reason.Task(h.Stack) // an older log would seem to explain this failure
@@ -66,7 +67,7 @@ func (c *cli) historyTable(h api.StackHistory) *table {
 	t := &table{columns: []string{"REVISION", "OUTCOME", "STARTED", "TOOK", "REASON"}, wide: []string{"RELEASE", "TO"}}
 	var refs []string
 	if p := h.Held; p != nil && c.output != "name" { // the names are for rollback
-		t.add(p.Revision.Commit, text(revision(p.Revision)), word(string(p.End)), text(""), text(""), text(reason(p.Reason)), text(""), text(""))
+		t.add(p.Revision.Commit, text(revision(p.Revision)), word(string(p.End)), text(""), text(""), text(report.Reason(p.Reason)), text(""), text(""))
 		refs = append(refs, p.Revision.Ref)
 	}
 	for i, o := range h.Outcomes {
@@ -123,9 +124,9 @@ func outcomeReason(o state.Outcome) string {
 		return describeTrigger(o.Trigger)
 	}
 	if o.Trigger.Kind != "" && o.Kind != "" {
-		return describeTrigger(o.Trigger) + ": " + reason(o.Reason)
+		return describeTrigger(o.Trigger) + ": " + report.Reason(o.Reason)
 	}
-	return reason(o.Reason)
+	return report.Reason(o.Reason)
 }
 
 // describeTrigger names a change with its whole digests, which can be written into image:.

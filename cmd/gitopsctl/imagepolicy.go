@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/api/report"
 )
 
 func (c *cli) imageScansCmd() *cobra.Command {
@@ -88,9 +89,9 @@ Exit codes: 0 success, 2 error.`,
 			}
 			fmt.Fprintln(c.out, "services:")
 			for _, l := range learned {
-				fmt.Fprintf(c.out, "  %s:\n", cleanLine(l.Service))
+				fmt.Fprintf(c.out, "  %s:\n", report.CleanLine(l.Service))
 				if l.Incomplete != "" {
-					fmt.Fprintf(c.out, "    # Incomplete: %s\n", cleanLine(l.Incomplete))
+					fmt.Fprintf(c.out, "    # Incomplete: %s\n", report.CleanLine(l.Incomplete))
 				}
 				fmt.Fprintln(c.out, "    programs:")
 				for _, program := range l.Programs {

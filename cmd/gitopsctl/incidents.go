@@ -66,7 +66,7 @@ func (c *cli) writeIncident(ctx context.Context, label string, f *api.Incident, 
 		end = "until " + c.clockTime(f.Ended)
 	}
 	out := c.textReport()
-	out.Headline(bold, label, report.Reason(state.Reason{ID: f.Reason, Message: f.Title}))
+	out.Headline(report.Bold, label, report.Reason(state.Reason{ID: f.Reason, Message: f.Title}))
 	if !f.Ended.Equal(f.Began) {
 		out.Details(report.Detail{Label: "lasted", Text: length + ", " + end + report.Margin(manifest.Duration(margin))})
 	}
@@ -88,7 +88,7 @@ func (c *cli) writeIncident(ctx context.Context, label string, f *api.Incident, 
 	problem := "no longer kept, or none were written"
 	err := c.daemon().Logs(ctx, q, func(l api.LogLine) error {
 		problem = ""
-		_, err := fmt.Fprintf(c.out, "    %s | %s\n", c.clockTime(l.Time), cleanLine(string(l.Text)))
+		_, err := fmt.Fprintf(c.out, "    %s | %s\n", c.clockTime(l.Time), report.CleanLine(string(l.Text)))
 		return err
 	})
 	if err != nil && api.KindOf(err) != api.NotFound {

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/api/report"
 	"github.com/gitopsd/gitopsd/reconcile/routes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -31,10 +32,10 @@ func (c *cli) getRoutes(ctx context.Context, stack string) error {
 			canary = fmt.Sprintf("%d%%", r.Weight)
 		}
 		if r.Expires.IsZero() && r.TLS != manifest.TLSOff {
-			expires = cell{"pending", warn}
+			expires = cell{"pending", report.Warn}
 		}
 		if len(r.Problems) > 0 {
-			problem, message = cell{r.Problems[0].ID, bad}, r.Problems[0].Message
+			problem, message = cell{r.Problems[0].ID, report.Bad}, r.Problems[0].Message
 		}
 		name, tasks := r.URL, fmt.Sprint(r.Tasks)
 		if r.Asleep {

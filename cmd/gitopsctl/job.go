@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/api/report"
 	"github.com/gitopsd/gitopsd/reconcile/jobs"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
@@ -109,7 +110,7 @@ func (c *cli) jobTable(jobs []job) *table {
 		if s := j.Schedule; s != nil {
 			when, next = strings.TrimSpace(s.Cron+" "+s.TimeZone), text(c.ahead(j.Next))
 			if s.Suspend {
-				next = cell{"suspended", warn}
+				next = cell{"suspended", report.Warn}
 			}
 		}
 		began, took, outcome, run, why := "", "", text(""), "", ""
@@ -135,7 +136,7 @@ func (c *cli) runTable(runs []status.TaskStatus) *table {
 		wide: []string{"TASK", "REVISION", "WHY"}}
 	for _, r := range slices.Backward(runs) {
 		t.add(r.ID, text(strconv.Itoa(r.Gen)), text(cmp.Or(r.NodeName, r.Node)), text(c.when(r.Made)), text(tookOf(r)), outcomeOf(r), text(runReason(r)),
-			text(r.ID), text(revision(r.Revision)), text(cleanLine(r.Why.Message)))
+			text(r.ID), text(revision(r.Revision)), text(report.CleanLine(r.Why.Message)))
 	}
 	return t
 }
@@ -162,7 +163,7 @@ func between(began, ended time.Time) string {
 // outcomeOf says how a run ended, or how far it is.
 func outcomeOf(t status.TaskStatus) cell {
 	if t.End.ID == jobs.ReasonReplacedRun && t.Over() {
-		return cell{"replaced", warn}
+		return cell{"replaced", report.Warn}
 	}
 	return word(cmp.Or(string(t.Report.Phase), "pending"))
 }
@@ -176,7 +177,7 @@ func runReason(t status.TaskStatus) string {
 	if why.ID == "" {
 		return ""
 	}
-	return reason(why)
+	return report.Reason(why)
 }
 
 func (c *cli) jobListCmd() *cobra.Command {
@@ -328,7 +329,7 @@ func (c *cli) awaitRun(ctx context.Context, op api.Operation) ([]status.TaskStat
 		case len(runs) == 0:
 			if why := svc.Reason; why.ID != "" && why.Message != told {
 				told = why.Message
-				c.note("waiting: %s", reason(why))
+				c.note("waiting: %s", report.Reason(why))
 			}
 			return false, nil
 		case slices.ContainsFunc(runs, func(t status.TaskStatus) bool { return !t.Over() }):

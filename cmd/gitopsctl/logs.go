@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/api/report"
 	"github.com/gitopsd/gitopsd/cmd/internal/output"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -131,7 +132,7 @@ func (c *cli) explainEmptyLog(st api.Status, q api.LogQuery) {
 	for _, concern := range concernsFrom(st.Concerns, api.SeverityWarning) {
 		isOfTarget := q.Service == "" || concern.Subject == q.Stack || concern.Subject == q.Stack+"/"+q.Service
 		if concern.Stack == q.Stack && isOfTarget && (concern.Kind == api.ConcernService || concern.Kind == api.ConcernDeployment) {
-			c.note("no logs: %s", reason(state.Reason{ID: concern.Reason, Message: concern.Message}))
+			c.note("no logs: %s", report.Reason(state.Reason{ID: concern.Reason, Message: concern.Message}))
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/api/report"
 )
 
 func (c *cli) networkCmd() *cobra.Command {
@@ -66,10 +67,10 @@ func (c *cli) printConnection(v api.ConnectionVerdict) error {
 	if c.structured() {
 		return c.printData(v)
 	}
-	results := map[bool]string{true: c.paint(good, "allowed"), false: c.paint(bad, "denied")}
-	fmt.Fprintf(c.out, "%s: %s\n", results[v.Allowed], cleanLine(v.From+" -> "+v.To+":"+v.Port))
+	results := map[bool]string{true: c.paint(report.Good, "allowed"), false: c.paint(report.Bad, "denied")}
+	fmt.Fprintf(c.out, "%s: %s\n", results[v.Allowed], report.CleanLine(v.From+" -> "+v.To+":"+v.Port))
 	for _, check := range v.Checks {
-		fmt.Fprintf(c.out, "  %-8s %s: %s\n", check.Name, results[check.Allowed], cleanLine(check.Message))
+		fmt.Fprintf(c.out, "  %-8s %s: %s\n", check.Name, results[check.Allowed], report.CleanLine(check.Message))
 	}
 	if v.Mixed {
 		fmt.Fprintln(c.out, "Other tasks of these services may connect. Name single tasks to see which.")

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/api/report"
 	"github.com/gitopsd/gitopsd/cmd/internal/output"
 	"github.com/gitopsd/gitopsd/reconcile/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -67,9 +68,9 @@ func (c *cli) getNodes(ctx context.Context) error {
 	evidence := api.Evidence{Now: c.now(), Nodes: nodes}
 	for _, n := range nodes {
 		evidence.Conditions = append(evidence.Conditions, n.OverlayFaults...)
-		takes := cell{n.State(), plain}
+		takes := cell{n.State(), report.Plain}
 		if n.Availability != state.Active {
-			takes.style = warn
+			takes.style = report.Warn
 		}
 		t.add(n.ID, text(n.Name), word(n.Presence()), text(roleName(n.Role, n.Restricted)), text(n.Vote), takes,
 			text(fmt.Sprint(len(n.Tasks)-n.FinishedTasks)), text(reserved(n.ReservedCPU, n.CPU)),
@@ -147,7 +148,7 @@ func (c *cli) showNode(ctx context.Context, ref string) error {
 		}
 	}
 	for _, fault := range n.OverlayFaults {
-		t.add(n.ID, text("overlay"), cell{reason(fault), bad})
+		t.add(n.ID, text("overlay"), cell{report.Reason(fault), report.Bad})
 	}
 	t.names = []string{n.ID}
 	if c.structured() || c.output == "name" || len(n.Tasks) == 0 {

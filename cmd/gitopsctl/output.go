@@ -83,42 +83,28 @@ func (c *cli) width() int {
 
 func (c *cli) writeProblems(problems []manifest.Problem) { c.textReport().Problems(problems) }
 
-// Short names for the formatters that most commands use.
-var (
-	cleanLine = report.CleanLine
-	plural    = report.Plural
-	reason    = report.Reason
-)
-
-type style = report.Style
-
-const (
-	plain = report.Plain
-	bold  = report.Bold
-	good  = report.Good
-	bad   = report.Bad
-	warn  = report.Warn
-)
+// plural is short for a formatter that most commands use.
+var plural = report.Plural
 
 // paint colors text on a terminal.
-func (c *cli) paint(s style, text string) string { return s.Paint(text, c.useColor()) }
+func (c *cli) paint(s report.Style, text string) string { return s.Paint(text, c.useColor()) }
 
 // styleOf is the colour of a status word.
-func styleOf(word string) style {
+func styleOf(word string) report.Style {
 	switch word {
 	case string(status.Synced), string(status.Healthy), string(state.Deployed), api.SourceFollowing, string(state.HealthHealthy),
 		string(state.PhaseComplete), api.NodeAlive:
-		return good
+		return report.Good
 	case string(status.Blocked), string(status.Failed), string(status.Degraded), string(state.Stalled), api.SourceFailing,
 		string(state.PhaseFailed), string(state.HealthUnhealthy), string(status.Missing), string(manifest.Error), api.NodeGone,
 		api.LabelCanaryFailing:
-		return bad
+		return report.Bad
 	case string(status.OutOfSync), string(status.Progressing), string(status.Suspended), string(state.RolledBack),
 		string(state.Aborted), api.SourceWaiting, string(manifest.Warn), string(state.HealthStarting), string(state.HealthUnready), api.NodeHeld, api.NodeSilent,
 		api.LabelPartlyRolledBack, api.LabelAwaitingPromotion:
-		return warn
+		return report.Warn
 	}
-	return plain
+	return report.Plain
 }
 
 // when writes a time: how long ago on a terminal, in full elsewhere.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/gitopsd/gitopsd/cluster/api/report"
 	"github.com/gitopsd/gitopsd/policy"
 )
 
@@ -64,12 +65,12 @@ func (c *cli) policyTest(ctx context.Context, dir string) error {
 func (c *cli) writeTestResults(results []policy.TestResult) {
 	passed := 0
 	for _, r := range results {
-		fmt.Fprintln(c.out, cleanLine(fmt.Sprintf("%-5s %s:%d %s", strings.ToUpper(r.Outcome), r.File, r.Line, r.Name)))
+		fmt.Fprintln(c.out, report.CleanLine(fmt.Sprintf("%-5s %s:%d %s", strings.ToUpper(r.Outcome), r.File, r.Line, r.Name)))
 		if r.Message != "" {
-			fmt.Fprintln(c.out, "      "+cleanLine(r.Message))
+			fmt.Fprintln(c.out, "      "+report.CleanLine(r.Message))
 		}
 		for line := range strings.Lines(r.Output) {
-			fmt.Fprintln(c.out, "      print: "+cleanLine(line))
+			fmt.Fprintln(c.out, "      print: "+report.CleanLine(line))
 		}
 		if r.Outcome == "pass" {
 			passed++

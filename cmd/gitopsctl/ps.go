@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/api/report"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
@@ -77,6 +78,6 @@ func addUnplaced(t *table, svc status.ServiceStatus) {
 		return
 	}
 	name := fmt.Sprintf("%s (%s)", state.ServiceKey(svc.Stack, svc.Name), plural(missing, "task"))
-	t.add(name, text(name), text(""), cell{"unschedulable", bad}, text(""), text(""), text(""), text(svc.Reason.ID),
+	t.add(name, text(name), text(""), cell{"unschedulable", report.Bad}, text(""), text(""), text(""), text(svc.Reason.ID),
 		text(string(state.DesiredRun)), text(svc.Image), text(revision(svc.Revision)))
 }

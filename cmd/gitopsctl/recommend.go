@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/api/report"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -78,7 +79,7 @@ func (c *cli) writeSizes(all []api.ContainerUse) {
 	stack, early, short := "", []string{}, false
 	for _, u := range all {
 		if u.Minutes < api.AdviceAfter {
-			early = append(early, cleanLine(u.Stack+"/"+u.Container))
+			early = append(early, report.CleanLine(u.Stack+"/"+u.Container))
 			continue
 		}
 		limits, reservations := sizes(u.Advice.CPU, u.Advice.Memory), sizes(u.Advice.ReserveCPU, u.Advice.ReserveMemory)
@@ -88,9 +89,9 @@ func (c *cli) writeSizes(all []api.ContainerUse) {
 		short = short || u.Minutes < 24*60
 		if u.Stack != stack {
 			stack = u.Stack
-			fmt.Fprintf(c.out, "\n# %s\nservices:\n", cleanLine(stack))
+			fmt.Fprintf(c.out, "\n# %s\nservices:\n", report.CleanLine(stack))
 		}
-		fmt.Fprintf(c.out, "  %s:\n    deploy:\n      resources:\n", cleanLine(u.Container))
+		fmt.Fprintf(c.out, "  %s:\n    deploy:\n      resources:\n", report.CleanLine(u.Container))
 		if limits != "" {
 			fmt.Fprintf(c.out, "        limits: {%s}\n", limits)
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/api/report"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
@@ -95,7 +96,7 @@ func (c *cli) rolloutStatus(ctx context.Context, stack, service string) error {
 			row := rolloutRowOf(st.VerdictOf(one.Name), one, s)
 			why := ""
 			if row.why.ID != "" {
-				why = reason(row.why)
+				why = report.Reason(row.why)
 			}
 			code = max(code, row.code)
 			name := state.ServiceKey(s.Stack, s.Name)
@@ -115,15 +116,15 @@ func (c *cli) rolloutStatus(ctx context.Context, stack, service string) error {
 // named, the failures of others do not count. shown is the exit code of the rollouts.
 func (c *cli) noteVerdict(v api.Verdict, service string, shown int) int {
 	if v.Reason.ID == catalog.StackPinned {
-		c.note("%s is pinned: %s", v.Stack, reason(v.Reason))
+		c.note("%s is pinned: %s", v.Stack, report.Reason(v.Reason))
 		return exitStuck
 	}
 	if v.IsHeld() {
-		c.note("%s is not deploying %s: %s", v.Stack, revision(v.Revision), reason(v.Reason))
+		c.note("%s is not deploying %s: %s", v.Stack, revision(v.Revision), report.Reason(v.Reason))
 		return exitStuck
 	}
 	if v.End == api.EndRolledBack && service == "" && shown == exitOK { // it has no service any more
-		c.note("%s was rolled back: %s", v.Stack, reason(v.Reason))
+		c.note("%s was rolled back: %s", v.Stack, report.Reason(v.Reason))
 		return exitRolledBack
 	}
 	if v.End != api.EndDeployed || v.Works() {
@@ -180,11 +181,11 @@ func (c *cli) followRollouts(ctx context.Context, stack, service string) error {
 			all = all && row.hasEnded
 			line := fmt.Sprintf("%s: %d of %s updated, %d ready", row.state, s.Updated, plural(s.Desired, "task"), s.Ready)
 			if row.why.ID != "" {
-				line = row.state + ": " + reason(row.why)
+				line = row.state + ": " + report.Reason(row.why)
 			}
 			if told[s.Name] != line {
 				told[s.Name] = line
-				fmt.Fprintf(c.out, "%s  %s/%s  %s\n", c.now().Format(time.TimeOnly), stack, s.Name, cleanLine(line))
+				fmt.Fprintf(c.out, "%s  %s/%s  %s\n", c.now().Format(time.TimeOnly), stack, s.Name, report.CleanLine(line))
 			}
 		}
 		if code == exitOK && outlastsTimeout(limited, verdict.Progress) {

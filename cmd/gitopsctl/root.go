@@ -167,7 +167,7 @@ func (c *cli) complain(err error) {
 	c.errReport().Error("gitopsctl:", err.Error())
 	var refused *api.Error
 	if errors.As(err, &refused) && refused.Reason != "" && refused.Kind == api.Denied {
-		fmt.Fprintf(c.err, "gitopsctl: for details, run: gitopsctl explain %s\n", cleanLine(refused.Reason))
+		fmt.Fprintf(c.err, "gitopsctl: for details, run: gitopsctl explain %s\n", report.CleanLine(refused.Reason))
 	}
 }
 
@@ -178,7 +178,7 @@ func (c *cli) note(format string, args ...any) {
 
 // noteWrapped prints one line of text to stderr, and continues it on indented lines.
 func (c *cli) noteWrapped(text string) {
-	fmt.Fprintln(c.err, report.Hang("", cleanLine(text), "    ", c.width()))
+	fmt.Fprintln(c.err, report.Hang("", report.CleanLine(text), "    ", c.width()))
 }
 
 func (c *cli) root() *cobra.Command {
@@ -301,7 +301,7 @@ func (c *cli) printResult(res api.Result) error {
 	if c.structured() {
 		return c.printData(res)
 	}
-	fmt.Fprintln(c.out, cleanLine(api.ShortCommits(res.Message)))
+	fmt.Fprintln(c.out, report.CleanLine(api.ShortCommits(res.Message)))
 	return nil
 }
 
@@ -321,7 +321,7 @@ func (c *cli) ask(ctx context.Context, question, flag string) error {
 	if !c.inTTY || !c.errTTY {
 		return fmt.Errorf("%s; cannot prompt without a terminal: pass %s to confirm", question, flag)
 	}
-	fmt.Fprintf(c.err, "%s. Continue? [y/N] ", cleanLine(question))
+	fmt.Fprintf(c.err, "%s. Continue? [y/N] ", report.CleanLine(question))
 	line, err := interruptible(ctx, func() (string, error) {
 		l, err := bufio.NewReader(c.in).ReadString('\n')
 		if errors.Is(err, io.EOF) {

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/api/report"
 	"github.com/gitopsd/gitopsd/reconcile"
 )
 
@@ -101,7 +102,7 @@ func (c *cli) askVersion(ctx context.Context, err error) string {
 		return ""
 	}
 	difference := api.ShortCommits(choice.Message)
-	fmt.Fprintf(c.err, "%s.\nWhich version? [%s] ", cleanLine(difference), cleanLine(strings.Join(choice.Names, "/")))
+	fmt.Fprintf(c.err, "%s.\nWhich version? [%s] ", report.CleanLine(difference), report.CleanLine(strings.Join(choice.Names, "/")))
 	answer, _ := interruptible(ctx, func() (string, error) { return bufio.NewReader(c.in).ReadString('\n') })
 	return strings.TrimSpace(answer)
 }

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/term"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/api/report"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -61,7 +62,7 @@ func (c *cli) warnAboutNewline(value []byte) {
 
 func (c *cli) readSecret(ctx context.Context, name string) ([]byte, error) {
 	if file, ok := c.in.(*os.File); ok && c.inTTY {
-		fmt.Fprintf(c.err, "Value of %s: ", cleanLine(name))
+		fmt.Fprintf(c.err, "Value of %s: ", report.CleanLine(name))
 		value, err := readPassword(ctx, int(file.Fd()))
 		fmt.Fprintln(c.err)
 		if err == nil && len(value) == 0 {

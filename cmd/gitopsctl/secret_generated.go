@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/api/report"
 )
 
 func (c *cli) generatedCmd() *cobra.Command {
@@ -109,7 +110,7 @@ Exit codes: 0 success, 2 error.`,
 	}, func(ctx context.Context, in api.GeneratedKeys) error {
 		if !yes {
 			question := fmt.Sprintf("Discard %s of Secret %s, although data may need it?", strings.Join(in.Keys, ", "), in.Secret)
-			if err := c.ask(ctx, cleanLine(question), "--yes"); err != nil {
+			if err := c.ask(ctx, report.CleanLine(question), "--yes"); err != nil {
 				return err
 			}
 		}

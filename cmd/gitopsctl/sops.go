@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/api/report"
 	"github.com/gitopsd/gitopsd/reconcile/team"
 )
 
@@ -37,7 +38,7 @@ Exit codes: 0 success, 2 error.`,
 				return c.printData(recipients)
 			}
 			for _, recipient := range recipients {
-				fmt.Fprintln(c.out, cleanLine(recipient))
+				fmt.Fprintln(c.out, report.CleanLine(recipient))
 			}
 			return nil
 		}),

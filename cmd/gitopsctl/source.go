@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/api/report"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -208,11 +209,11 @@ func (c *cli) printReport(rep api.SourceReport) error {
 		return c.printData(rep)
 	}
 	for _, s := range rep.Steps {
-		mark := c.paint(good, "ok    ")
+		mark := c.paint(report.Good, "ok    ")
 		if !s.OK {
-			mark = c.paint(bad, "failed")
+			mark = c.paint(report.Bad, "failed")
 		}
-		fmt.Fprintf(c.out, "%-12s %s  %s\n", cleanLine(s.Name), mark, cleanLine(s.Detail))
+		fmt.Fprintf(c.out, "%-12s %s  %s\n", report.CleanLine(s.Name), mark, report.CleanLine(s.Detail))
 	}
 	return nil
 }

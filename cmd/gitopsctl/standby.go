@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/api/report"
 	"github.com/gitopsd/gitopsd/cmd/internal/output"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -114,7 +115,7 @@ func standbyTable(all []api.Standby) *table {
 		wide:    []string{"ID", "SENT", "PAUSE", "DETAIL"},
 	}
 	for _, s := range all {
-		age, sent, pause, mode, result := "", "", "", "manual", cell{string(s.State), warn}
+		age, sent, pause, mode, result := "", "", "", "manual", cell{string(s.State), report.Warn}
 		if !s.Taken.IsZero() && s.State != api.StandbyFailedOver {
 			age, sent, pause = s.Age.String(), output.Size(s.Sent), s.Pause.Std().Round(time.Millisecond).String()
 		}
@@ -127,7 +128,7 @@ func standbyTable(all []api.Standby) *table {
 		case s.State == api.StandbyFailingOver && s.Switch:
 			result.text = "switching over"
 		case s.State == api.StandbyCurrent && s.Problem == "":
-			result.style = good
+			result.style = report.Good
 		case s.State == api.StandbyCurrent:
 			result.text = "last pass failed"
 		}

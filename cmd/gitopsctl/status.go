@@ -298,9 +298,9 @@ func stackTableWith(c *cli, stacks []status.StackStatus, hasNodes bool) *table {
 // writeStack prints one stack, without what its concerns already say.
 func (c *cli) writeStack(s status.StackStatus, concerns []api.Concern) {
 	field := func(name string, v cell) {
-		fmt.Fprintf(c.out, "%-10s %s\n", name, c.paint(v.style, cleanLine(v.text)))
+		fmt.Fprintf(c.out, "%-10s %s\n", name, c.paint(v.style, report.CleanLine(v.text)))
 	}
-	field("Stack", cell{s.Name, bold})
+	field("Stack", cell{s.Name, report.Bold})
 	field("Source", text(s.Source))
 	if s.Node != "" {
 		field("Node", text(s.Node))
@@ -328,7 +328,7 @@ func (c *cli) writeStack(s status.StackStatus, concerns []api.Concern) {
 	}
 	for _, r := range s.Reasons {
 		if s.Ready && !slices.ContainsFunc(concerns, func(c api.Concern) bool { return c.Reason == r.ID }) {
-			field("Reason", cell{text: reason(r)})
+			field("Reason", cell{text: report.Reason(r)})
 		}
 	}
 	for _, svc := range s.Services {
@@ -359,6 +359,6 @@ func (c *cli) writeProblemsOf(s status.StackStatus, concerns []api.Concern) {
 		fmt.Fprintln(c.out)
 	}
 	for _, p := range problems {
-		fmt.Fprintln(c.out, report.Hang("", cleanLine(p.String()), "    ", c.width()))
+		fmt.Fprintln(c.out, report.Hang("", report.CleanLine(p.String()), "    ", c.width()))
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/api/report"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -176,7 +177,7 @@ func (c *cli) syncAll(ctx context.Context, o syncOptions) error {
 		if o.wait {
 			c.note("%s: %s", p.result.Source, revision(p.result.Revision))
 		} else if !c.structured() {
-			fmt.Fprintln(c.out, cleanLine(api.ShortCommits(p.result.Message)))
+			fmt.Fprintln(c.out, report.CleanLine(api.ShortCommits(p.result.Message)))
 		}
 	}
 	failure := errors.Join(failures...)
@@ -554,7 +555,7 @@ func progressOf(p api.Progress) string {
 		}
 		return far
 	}
-	return far + ": " + reason(p.Reason)
+	return far + ": " + report.Reason(p.Reason)
 }
 
 func endCode(e api.Ending) int {

@@ -9,13 +9,14 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/api/report"
 	"github.com/gitopsd/gitopsd/cmd/internal/output"
 )
 
 // cell is a field of a table.
 type cell struct {
 	text  string
-	style style
+	style report.Style
 }
 
 // word is a cell with a status word, in its colour.
@@ -45,7 +46,7 @@ func (c *cli) print(t *table, data any) error {
 		return c.printData(data)
 	case "name":
 		for _, n := range t.names {
-			fmt.Fprintln(c.out, cleanLine(n))
+			fmt.Fprintln(c.out, report.CleanLine(n))
 		}
 		return nil
 	}
@@ -61,7 +62,7 @@ func (c *cli) writeTable(t *table) {
 	}
 	rows := make([][]output.Cell, len(t.rows)+1)
 	for column, title := range head {
-		rows[0] = append(rows[0], output.Cell{Text: title, Style: bold})
+		rows[0] = append(rows[0], output.Cell{Text: title, Style: report.Bold})
 		for i, row := range t.rows {
 			rows[i+1] = append(rows[i+1], output.Cell{Text: row[column].text, Style: row[column].style})
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/api/report"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -54,8 +55,8 @@ Exit codes: 0 success, 2 error.`,
 			if install {
 				verb = "install"
 			}
-			fmt.Fprintf(c.out, "gitopsd %s --join %s --token %s%s%s\n", verb, cleanLine(res.Address),
-				cleanLine(string(res.Secret)), overlayFlags(res.Overlay), c.clusterFlag(ctx))
+			fmt.Fprintf(c.out, "gitopsd %s --join %s --token %s%s%s\n", verb, report.CleanLine(res.Address),
+				report.CleanLine(string(res.Secret)), overlayFlags(res.Overlay), c.clusterFlag(ctx))
 			c.note("Run this as root on the new machine to join it as a %s. The token works once and expires at %s.",
 				role, c.now().Add(ttl).UTC().Format(time.RFC3339))
 			if state.Role(role) == state.RoleServer {
@@ -74,7 +75,7 @@ Exit codes: 0 success, 2 error.`,
 
 // overlayFlags returns the gitopsd flags for an overlay in the stored form "vxlan on port 7442".
 func overlayFlags(overlay string) (flags string) {
-	kind, port, ok := strings.Cut(cleanLine(overlay), " on port ")
+	kind, port, ok := strings.Cut(report.CleanLine(overlay), " on port ")
 	if ok && kind != "wireguard" {
 		flags += " --overlay " + kind
 	}
@@ -105,12 +106,12 @@ func (c *cli) tokenListCmd() *cobra.Command {
 The secret parts are not stored.`,
 		table{columns: []string{"TOKEN", "ROLE", "STATE", "EXPIRES", "CREATED BY"},
 			wide: []string{"CREATED", "USED"}}, (*api.Client).Tokens, func(t *table, one api.TokenInfo) {
-			what := cell{"valid", good}
+			what := cell{"valid", report.Good}
 			switch {
 			case one.UsedBy != "":
 				what = text("used by " + cmp.Or(one.UsedByName, one.UsedBy))
 			case !c.now().Before(one.Expires):
-				what = cell{"expired", warn}
+				what = cell{"expired", report.Warn}
 			}
 			t.add(one.ID, text(one.ID), text(roleName(one.Role, one.Restricted)), what,
 				text(one.Expires.UTC().Format(time.RFC3339)), text(one.By), text(c.when(one.Made)),

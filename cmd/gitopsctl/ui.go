@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/api/report"
 )
 
 func (c *cli) uiCmd() *cobra.Command {
@@ -35,7 +36,7 @@ Exit codes: 0 success, 2 error.`,
 			if c.structured() {
 				return c.printData(link)
 			}
-			fmt.Fprintln(c.out, cleanLine(string(link.URL)))
+			fmt.Fprintln(c.out, report.CleanLine(string(link.URL)))
 			if !printOnly {
 				if err := openInBrowser(browserProgram(c.getenv), string(link.URL)); err != nil {
 					c.note("%v; open the link yourself within two minutes", err)

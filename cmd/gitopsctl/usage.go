@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/api/report"
 	"github.com/gitopsd/gitopsd/cmd/internal/output"
 	"github.com/gitopsd/gitopsd/reconcile/team"
 )
@@ -28,23 +29,23 @@ Exit codes: 0 success, 2 error.`,
 		Example: "  gitopsctl usage\n  gitopsctl usage --source shop -o json",
 		Args:    cobra.NoArgs,
 		RunE: c.reading(func(ctx context.Context, _ []string) error {
-			report, err := api.GetSourceUsage.Call(ctx, c.daemon(), struct{}{})
+			used, err := api.GetSourceUsage.Call(ctx, c.daemon(), struct{}{})
 			if err != nil {
 				return err
 			}
 			if source != "" {
-				report.Sources = slices.DeleteFunc(report.Sources, func(s api.SourceUsage) bool { return s.Source != source })
-				if len(report.Sources) == 0 {
+				used.Sources = slices.DeleteFunc(used.Sources, func(s api.SourceUsage) bool { return s.Source != source })
+				if len(used.Sources) == 0 {
 					return fmt.Errorf("source %s has no stacks; `gitopsctl usage` lists those that do", source)
 				}
 			}
-			if err := c.printUsage(report); err != nil || c.structured() || source != "" {
+			if err := c.printUsage(used); err != nil || c.structured() || source != "" {
 				return err
 			}
 			nodes, _ := api.ListImages.Call(ctx, c.daemon(), api.DiskQuery{}) // a team's token may not see nodes
 			for _, n := range nodes {
 				if n.BuildCaches > 0 {
-					fmt.Fprintf(c.out, "Build caches on %s: %s\n", cleanLine(n.Node), output.Size(n.BuildCaches))
+					fmt.Fprintf(c.out, "Build caches on %s: %s\n", report.CleanLine(n.Node), output.Size(n.BuildCaches))
 				}
 			}
 			return nil
@@ -54,21 +55,21 @@ Exit codes: 0 success, 2 error.`,
 	return cmd
 }
 
-func (c *cli) printUsage(report api.UsageReport) error {
+func (c *cli) printUsage(used api.UsageReport) error {
 	t := table{columns: []string{
 		"SOURCE", "STACK", "TASKS", "CPU RESERVED", "CPU USED", "MEMORY RESERVED", "MEMORY USED", "DISK",
 	}}
-	if p := report.Prices; p.CPU+p.Memory+p.Disk > 0 {
+	if p := used.Prices; p.CPU+p.Memory+p.Disk > 0 {
 		t.columns = append(t.columns, "COST/MONTH")
 	}
 	cores := func(n float64) string { return strconv.FormatFloat(n, 'f', 2, 64) }
-	money := func(n float64) string { return strings.TrimSpace(cores(n) + " " + report.Prices.Currency) }
+	money := func(n float64) string { return strings.TrimSpace(cores(n) + " " + used.Prices.Currency) }
 	add := func(source, stack string, u api.Consumption) {
 		t.add(stack, text(source), text(stack), text(strconv.Itoa(u.Tasks)), text(cores(u.ReservedCores)),
 			measuredCell(u.Cores, cores), text(output.Size(u.ReservedMemory)), measuredCell(u.Memory, output.Size),
 			measuredCell(u.Disk, output.Size), measuredCell(u.Cost, money))
 	}
-	for _, s := range report.Sources {
+	for _, s := range used.Sources {
 		for _, stack := range s.Stacks {
 			add(s.Source, stack.Stack, stack.Consumption)
 		}
@@ -76,25 +77,25 @@ func (c *cli) printUsage(report api.UsageReport) error {
 			add(s.Source, "(total)", s.Consumption)
 		}
 	}
-	if err := c.print(&t, report); err != nil || c.structured() {
+	if err := c.print(&t, used); err != nil || c.structured() {
 		return err
 	}
 	gap := "\n"
-	for _, s := range report.Sources {
+	for _, s := range used.Sources {
 		if taken := describeQuota(s); taken != "" {
-			fmt.Fprintf(c.out, "%sQuota of %s: %s\n", gap, cleanLine(s.Source), taken)
+			fmt.Fprintf(c.out, "%sQuota of %s: %s\n", gap, report.CleanLine(s.Source), taken)
 			gap = ""
 		}
 	}
-	for _, why := range report.Errors {
-		c.note("WARNING: %s", cleanLine(why))
+	for _, why := range used.Errors {
+		c.note("WARNING: %s", report.CleanLine(why))
 	}
 	return nil
 }
 
 func measuredCell[T any](value *T, format func(T) string) cell {
 	if value == nil {
-		return cell{"unknown", warn}
+		return cell{"unknown", report.Warn}
 	}
 	return text(format(*value))
 }

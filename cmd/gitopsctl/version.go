@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/api/report"
 	"github.com/gitopsd/gitopsd/cmd/internal/buildinfo"
 )
 
@@ -40,7 +41,7 @@ Exit codes: 0 success, 2 error.`,
 				return nil
 			}
 			fmt.Fprintf(c.out, "gitopsd   %s on %s, log format %d, at entry %d\n",
-				cleanLine(daemon.Version), cleanLine(daemon.Node), daemon.Format, daemon.Index)
+				report.CleanLine(daemon.Version), report.CleanLine(daemon.Node), daemon.Format, daemon.Index)
 			return nil
 		}),
 	}

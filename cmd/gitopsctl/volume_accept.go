@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/api/report"
 )
 
 func (c *cli) volumeAcceptCmd() *cobra.Command {
@@ -54,7 +55,7 @@ func (c *cli) missingVolumes(ctx context.Context) (keys []string, err error) {
 	}
 	for _, concern := range status.Concerns {
 		if concern.Volume != "" {
-			c.note("%s", cleanLine(concern.Message))
+			c.note("%s", report.CleanLine(concern.Message))
 			keys = append(keys, concern.Volume)
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/api/report"
 	"github.com/gitopsd/gitopsd/cmd/internal/output"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -121,7 +122,7 @@ one that no longer exists.` + backupTargetHelp,
 					text(s.Node), text(s.Images[s.Service]), text(s.Cluster))
 			}
 			if i := slices.IndexFunc(all, func(s api.Snapshot) bool { return s.Foreign }); i >= 0 {
-				c.note("some snapshots are of another cluster, such as %s; -o wide shows which", cleanLine(all[i].Cluster))
+				c.note("some snapshots are of another cluster, such as %s; -o wide shows which", report.CleanLine(all[i].Cluster))
 			}
 			return c.print(&t, list(all))
 		}, "wide", "name"),
@@ -244,7 +245,7 @@ func (c *cli) skipTooLarge(all []api.VolumeBackup) (backups []api.VolumeBackup) 
 			isSkipped := slices.Contains(b.TooLarge, vol.Name)
 			if isSkipped {
 				c.note("WARNING: left out, because it has become too large for backups: %s; for its last snapshot, run "+
-					"`gitopsctl volume restore %s%s`", cleanLine(vol.Name), manifest.ShellWord(cleanLine(vol.Name)), flags)
+					"`gitopsctl volume restore %s%s`", report.CleanLine(vol.Name), manifest.ShellWord(report.CleanLine(vol.Name)), flags)
 			}
 			return isSkipped
 		})
@@ -281,7 +282,7 @@ func (choice *snapshotChoice) addNewest(all []api.Snapshot, b api.VolumeBackup, 
 		choice.selection.Items, choice.inPlace = append(choice.selection.Items, use), choice.inPlace || b.InPlace
 		origin := ""
 		if s.Foreign {
-			origin = cleanLine(fmt.Sprintf(", taken by ANOTHER CLUSTER, %s, on node %s", s.Cluster, s.Node))
+			origin = report.CleanLine(fmt.Sprintf(", taken by ANOTHER CLUSTER, %s, on node %s", s.Cluster, s.Node))
 		}
 		isSkipped := func(o api.Snapshot) bool {
 			return o.Time.After(s.Time) && isSuspect(o) && len(choice.volumesIn(o, b)) > 0
@@ -374,24 +375,24 @@ func (c *cli) writeBackups(ctx context.Context, stack string) {
 		columns: []string{"BACKUP", "REPLICA", "REPOSITORY", "LAST SUCCESS", "SIZE", "NEXT", "REHEARSED", "STATE"},
 	}
 	for _, b := range all {
-		result := cell{"ok", good}
+		result := cell{"ok", report.Good}
 		switch {
 		case b.Damage != "":
-			result = cell{"damaged", bad}
+			result = cell{"damaged", report.Bad}
 		case b.Error != "":
-			result = cell{"failed", bad}
+			result = cell{"failed", report.Bad}
 		case b.SnapshotMissing:
-			result = cell{"no snapshot in this repository", bad}
+			result = cell{"no snapshot in this repository", report.Bad}
 		case b.LastSuccess.IsZero():
-			result = cell{"none yet", warn}
+			result = cell{"none yet", report.Warn}
 		case b.VerifyError != "":
-			result = cell{"rehearsal failed", bad}
+			result = cell{"rehearsal failed", report.Bad}
 		case b.Incomplete != "":
-			result = cell{"incomplete", warn}
+			result = cell{"incomplete", report.Warn}
 		case b.Suspect != "":
-			result = cell{"suspect", warn}
+			result = cell{"suspect", report.Warn}
 		case b.RetentionError != "":
-			result = cell{"retention failed", warn}
+			result = cell{"retention failed", report.Warn}
 		}
 		key := state.ServiceKey(b.Stack, b.Service)
 		t.add(key, text(key), text(b.Replica), text(b.Repository), text(c.when(b.LastSuccess)),

@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/api/report"
 	"github.com/gitopsd/gitopsd/cmd/internal/output"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -87,7 +88,7 @@ func (c *cli) listHostFiles(ctx context.Context, id string) error {
 		return cmp.Or(c.printData(list(paths)), unread)
 	}
 	for _, path := range paths {
-		fmt.Fprintln(c.out, cleanLine(path))
+		fmt.Fprintln(c.out, report.CleanLine(path))
 	}
 	return unread
 }
@@ -164,7 +165,7 @@ func (c *cli) recoverCopy(ctx context.Context, ref api.CopyRef, yes bool) error 
 		case len(now) == 0:
 			return false, errors.New("the copy was deleted meanwhile")
 		case !now[0].Returning && now[0].Problem != "":
-			return false, fmt.Errorf("not all files were returned: %s; they are in %s", cleanLine(now[0].Problem), first.Path)
+			return false, fmt.Errorf("not all files were returned: %s; they are in %s", report.CleanLine(now[0].Problem), first.Path)
 		}
 		return !now[0].Returning, nil
 	})
@@ -211,6 +212,6 @@ func (c *cli) changeCopy(
 	case c.structured():
 		return c.printData(res)
 	}
-	_, err = fmt.Fprintln(c.out, cleanLine(result))
+	_, err = fmt.Fprintln(c.out, report.CleanLine(result))
 	return err
 }

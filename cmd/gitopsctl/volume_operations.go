@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/api/report"
 	"github.com/gitopsd/gitopsd/cmd/internal/output"
 )
 
@@ -148,7 +149,7 @@ func (c *cli) runCheckedOperation(
 	}
 	for _, op := range done {
 		if op.Error == "" {
-			fmt.Fprintln(c.out, cleanLine(describeVolumeEnd(op, result)))
+			fmt.Fprintln(c.out, report.CleanLine(describeVolumeEnd(op, result)))
 		}
 	}
 	return err
@@ -171,7 +172,7 @@ func (c *cli) awaitVolumeOperation(ctx context.Context, request api.Operation) (
 		for _, op := range all {
 			line := describeVolumeProgress(op)
 			if op.Waiting != "" {
-				line += " (" + cleanLine(op.Waiting) + ")"
+				line += " (" + report.CleanLine(op.Waiting) + ")"
 			}
 			if !op.Finished && line != shown[op.ID] {
 				shown[op.ID] = line
@@ -193,7 +194,7 @@ func (c *cli) awaitVolumeOperation(ctx context.Context, request api.Operation) (
 			c.note("WARNING: %s", op.Warning)
 		}
 		if op.Error != "" {
-			failures = append(failures, fmt.Errorf("%s failed: %s", op.Summary, cleanLine(op.Error)))
+			failures = append(failures, fmt.Errorf("%s failed: %s", op.Summary, report.CleanLine(op.Error)))
 		}
 	}
 	return all, errors.Join(failures...)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/api/report"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -43,7 +44,7 @@ func (c *cli) recoverAll(ctx context.Context, op api.Operation, base snapshotCho
 		}
 		for _, result := range done {
 			if result.Error == "" && !c.structured() {
-				fmt.Fprintln(c.out, cleanLine(describeVolumeResult(result)))
+				fmt.Fprintln(c.out, report.CleanLine(describeVolumeResult(result)))
 			}
 		}
 		results = append(results, done...)
@@ -134,7 +135,7 @@ func (c *cli) checkNoVolumesOn(ctx context.Context, nodes map[string]bool) error
 			})
 			if isUnsaved && vol.Kind == manifest.MountBind {
 				c.note("%s has no backup; put its files on the new node, then run `gitopsctl volume forget %s --force`",
-					cleanLine(vol.Name), manifest.ShellWord(cleanLine(vol.Key)))
+					report.CleanLine(vol.Name), manifest.ShellWord(report.CleanLine(vol.Key)))
 			}
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/api/report"
 )
 
 func (c *cli) volumeResetCmd() *cobra.Command {
@@ -34,7 +35,7 @@ Exit codes: 0 success, 2 error.`,
 			}
 			canAsk := c.inTTY && c.errTTY
 			if vol.Kind.IsWorkCopy() { // the daemon refuses other kinds
-				if err := c.confirmDataLoss(cmd.Context(), cleanLine(loss), yes || !canAsk); err != nil {
+				if err := c.confirmDataLoss(cmd.Context(), report.CleanLine(loss), yes || !canAsk); err != nil {
 					return err
 				}
 			}

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/api/report"
 	"github.com/gitopsd/gitopsd/cmd/internal/output"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -56,13 +57,13 @@ func dataState(d api.DataStatus) cell {
 	} else if len(d.LeftOut) > 0 {
 		described += ", without " + state.ListSome(d.LeftOut)
 	}
-	switch described = cleanLine(described); d.State {
+	switch described = report.CleanLine(described); d.State {
 	case api.DataSaved:
-		return cell{described, good}
+		return cell{described, report.Good}
 	case api.DataAtRisk:
-		return cell{described, bad}
+		return cell{described, report.Bad}
 	case api.DataUnsaved:
-		return cell{described, warn}
+		return cell{described, report.Warn}
 	default:
 		return text(described)
 	}

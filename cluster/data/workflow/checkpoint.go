@@ -310,22 +310,6 @@ func CopyPart(v *state.View, c *state.Copy) Part {
 	return part
 }
 
-// ObsoleteCheckpoints returns those of a volume's checkpoints that give way to a new one. They are oldest first. The
-// last one of a version that worked stays, however many fail after it.
-//
-// Deprecated: Use [SupersededCheckpoints], which keeps the parts of a checkpoint together.
-func ObsoleteCheckpoints(all []state.Copy) []state.Copy {
-	rank := func(c state.Copy) int {
-		if c.IsInterim || !c.IsUsable() {
-			return 0
-		}
-		return 1
-	}
-	all = slices.Clone(all)
-	slices.SortStableFunc(all, func(a, b state.Copy) int { return cmp.Compare(rank(a), rank(b)) })
-	return all[:max(0, len(all)-keptCheckpoints+1)]
-}
-
 // SharedStorageOf returns a container path at which a service writes to a file server, or "".
 func SharedStorageOf(v *state.View, stack string, spec *manifest.Service) string {
 	_, rel := applied(v, stack)

@@ -166,11 +166,6 @@ func number(document []byte, path string) (float64, error) {
 }
 
 // Query asks a Prometheus server for the one number that a query gives now, by its HTTP API (prometheus.io/docs/prometheus/latest/querying/api).
-func Query(ctx context.Context, server, query string) (float64, error) {
-	return Credentials{}.Query(ctx, server, query)
-}
-
-// Query is like the function [Query], with credentials.
 func (c Credentials) Query(ctx context.Context, server, query string) (float64, error) {
 	body, err := getMetric(ctx, server+"/api/v1/query?"+url.Values{"query": {query}}.Encode(), c)
 	var refused *statusError

@@ -126,7 +126,7 @@ func TestQuery(t *testing.T) {
 		"one": "0.25", "scalar": "2", "two": "2 series", "none": "returned no data", "text": "a string, not a number", "nan": "division by zero", "inf": "division by zero",
 		"refused": "the query failed: 1:5: parse error", "other": "did not return a Prometheus response", "odd": "not a number",
 	} {
-		value, err := Query(t.Context(), srv.URL, query)
+		value, err := (Credentials{}).Query(t.Context(), srv.URL, query)
 		said := fmt.Sprint(value)
 		if err != nil {
 			said = err.Error()
@@ -135,7 +135,7 @@ func TestQuery(t *testing.T) {
 			t.Errorf("%s: %s; want %s", query, said, want)
 		}
 	}
-	if _, err := Query(t.Context(), srv.URL+"/elsewhere", "one"); err == nil || !strings.Contains(err.Error(), "404") {
+	if _, err := (Credentials{}).Query(t.Context(), srv.URL+"/elsewhere", "one"); err == nil || !strings.Contains(err.Error(), "404") {
 		t.Errorf("a server that is something else: %v", err)
 	}
 }
@@ -173,7 +173,7 @@ func TestErrorsHideCredentials(t *testing.T) {
 	} {
 		for _, user := range []string{"robot:hunter2@", "hunter2@"} {
 			address := strings.Replace(srv.URL, "//", "//"+user, 1) + path
-			_, queryErr := Query(t.Context(), address, "up")
+			_, queryErr := (Credentials{}).Query(t.Context(), address, "up")
 			_, numberErr := Number(t.Context(), address+"?key=hunter2", "a")
 			if got := fmt.Sprint(queryErr, numberErr); !strings.Contains(got, want) || strings.Contains(got, "hunter2") {
 				t.Errorf("%s: %s, want %q and no credential", path, got, want)
@@ -190,7 +190,7 @@ func TestQueryHonorsRetryAfter(t *testing.T) {
 	defer srv.Close()
 	defer pausedUntil.Clear()
 	for _, want := range []string{"status 429", "asked to wait until"} {
-		if _, err := Query(t.Context(), srv.URL, want); !strings.Contains(fmt.Sprint(err), want) {
+		if _, err := (Credentials{}).Query(t.Context(), srv.URL, want); !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("got %v, want %q", err, want)
 		}
 	}

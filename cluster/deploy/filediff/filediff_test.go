@@ -63,7 +63,7 @@ func TestAnnotateNamesTheChangedFilesOfADirectory(t *testing.T) {
 			name, content, _ := strings.Cut(file, "=")
 			list = append(list, manifest.ListingEntry{Path: name, Digest: put([]byte(content))})
 		}
-		m := manifest.Mount{Target: "/etc", Source: "conf", Dir: true, Digest: put(blob.Listing(list))}
+		m := manifest.Mount{Target: "/etc", Source: "conf", Dir: true, Digest: put(manifest.Canonical(list))}
 		return &manifest.Service{Containers: []manifest.Container{{Name: "web", Mounts: []manifest.Mount{m}}}}
 	}
 	next := service("a=2", "new=x", "same=1", "unknown=?")

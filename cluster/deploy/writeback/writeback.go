@@ -95,13 +95,8 @@ const (
 func init() { state.Declare(updates, promotions) }
 
 // New returns the feature. Promotions have their own controller, so that a slow registry does not
-// interrupt their health checks.
-func New(repos Repositories, registry Registry) feature.Feature {
-	return NewForHost(feature.Host{}, repos, registry)
-}
-
-// NewForHost is like [New]. Its promotions also wait for problems that only other features of the host know.
-func NewForHost(host feature.Host, repos Repositories, registry Registry) feature.Feature {
+// interrupt their health checks. They also wait for problems that only other features of the host know.
+func New(host feature.Host, repos Repositories, registry Registry) feature.Feature {
 	loop := func(records state.Records[record]) control.Controller {
 		return control.OnLeader(string(records), func(ctx context.Context, leader control.Leader) error {
 			c := &controller{State: leader, backend: host.Backend, repos: repos, registry: registry, records: records}

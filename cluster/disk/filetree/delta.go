@@ -18,6 +18,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
+
+	"github.com/gitopsd/gitopsd/cluster/disk/filecopy"
 )
 
 // This file sends passes that are repeated for as long as a tree exists. They compare pages instead of blocks, and
@@ -188,7 +190,7 @@ func (p *sending) sendPages(ctx context.Context, f *os.File, e entry, st *unix.S
 	}
 	var after unix.Stat_t
 	if err := unix.Fstat(int(f.Fd()), &after); err != nil || (!p.Live && after.Ctim != st.Ctim) {
-		return errors.Join(errChanged, err)
+		return errors.Join(filecopy.ErrChanged, err)
 	}
 	p.files[e.Path] = sent
 	return p.encode(ctx, block{})

@@ -28,7 +28,7 @@ const blockSize = 1 << 20
 // unchanged or a hard link, a regular file is followed by its blocks and then by an empty block.
 type entry struct {
 	Path      string // "." for the root
-	Meta      metadata
+	Meta      filecopy.Metadata
 	LinkTo    string // earlier path of the same inode
 	Unchanged bool
 	Patch     bool // the blocks refer to the copy from the previous pass
@@ -51,8 +51,6 @@ func checksum(data []byte) []byte {
 	sum := sha256.Sum256(data)
 	return sum[:]
 }
-
-type metadata = filecopy.Metadata
 
 // Copy copies src to dst, which must not exist, and flushes it to disk. Nothing may write to src
 // meanwhile. After an error, dst may hold a partial copy.

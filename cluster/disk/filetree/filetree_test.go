@@ -15,6 +15,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"golang.org/x/sys/unix"
+
+	"github.com/gitopsd/gitopsd/cluster/disk/filecopy"
 )
 
 func must(t *testing.T, err error) {
@@ -116,7 +118,7 @@ func TestLaterPassesSendOnlyTheDifference(t *testing.T) {
 func TestReceiverRejectsBadStreams(t *testing.T) {
 	outside := t.TempDir()
 	of := func(path string, mode uint32) entry {
-		return entry{Path: path, Meta: metadata{Mode: mode | 0o777, UID: uint32(os.Getuid()), GID: uint32(os.Getgid())}}
+		return entry{Path: path, Meta: filecopy.Metadata{Mode: mode | 0o777, UID: uint32(os.Getuid()), GID: uint32(os.Getgid())}}
 	}
 	link, hard := of("link", unix.S_IFLNK), of("hard", unix.S_IFREG)
 	link.Meta.Target, hard.LinkTo = outside, "../other"

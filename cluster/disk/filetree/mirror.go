@@ -157,7 +157,7 @@ func openSame(at string, st *unix.Stat_t) (*os.File, error) {
 	}
 	var opened unix.Stat_t
 	if err := unix.Fstat(int(f.Fd()), &opened); err != nil || opened.Ino != st.Ino || opened.Mode != st.Mode {
-		return nil, errors.Join(errChanged, err, f.Close())
+		return nil, errors.Join(filecopy.ErrChanged, err, f.Close())
 	}
 	return f, nil
 }
@@ -223,7 +223,7 @@ func (p mirroring) copyFile(ctx context.Context, src, dst string, st *unix.Stat_
 	}
 	var after unix.Stat_t
 	if err := unix.Fstat(int(in.Fd()), &after); err != nil || !p.Live && after.Ctim != st.Ctim {
-		return errors.Join(errChanged, err)
+		return errors.Join(filecopy.ErrChanged, err)
 	}
 	return nil
 }

@@ -202,14 +202,14 @@ func (p *receiving) finishDir(dir entry) error {
 	return applyMetadata(at, dir.Meta)
 }
 
-func applyMetadata(at string, m metadata) error {
+func applyMetadata(at string, m filecopy.Metadata) error {
 	if err := filecopy.WriteMetadata(at, m); err != nil {
 		return err
 	}
 	return verifyMetadata(at, m)
 }
 
-func verifyMetadata(at string, want metadata) error {
+func verifyMetadata(at string, want filecopy.Metadata) error {
 	var st unix.Stat_t
 	if err := unix.Lstat(at, &st); err != nil {
 		return errors.Join(errMismatch, err)

@@ -61,8 +61,6 @@ type sending struct {
 	skip     func(name string) bool
 }
 
-var errChanged = filecopy.ErrChanged
-
 // Send writes one pass over the tree at root.
 func (s *Sender) Send(ctx context.Context, w io.Writer, root string, pass Pass) error {
 	out := bufio.NewWriterSize(w, 64<<10)
@@ -96,7 +94,7 @@ func (p *sending) encode(ctx context.Context, message any) error {
 
 // isRace reports whether an error can result from a concurrent change of the tree.
 func isRace(err error) bool {
-	races := []error{errChanged, unix.ENOENT, unix.ELOOP, unix.EINVAL, unix.ENODATA, unix.ENXIO}
+	races := []error{filecopy.ErrChanged, unix.ENOENT, unix.ELOOP, unix.EINVAL, unix.ENODATA, unix.ENXIO}
 	return slices.ContainsFunc(races, func(race error) bool { return errors.Is(err, race) })
 }
 
@@ -171,7 +169,7 @@ func (p *sending) openEntry(at, name string, st *unix.Stat_t) (e entry, f *os.Fi
 	}
 	var opened unix.Stat_t
 	if err := unix.Fstat(int(f.Fd()), &opened); err != nil || opened.Ino != st.Ino || opened.Mode != st.Mode {
-		return e, nil, errors.Join(errChanged, err, f.Close())
+		return e, nil, errors.Join(filecopy.ErrChanged, err, f.Close())
 	}
 	return e, f, nil
 }
@@ -204,7 +202,7 @@ func (p *sending) sendBlocks(ctx context.Context, f *os.File, e entry, st *unix.
 	}
 	var after unix.Stat_t
 	if err := unix.Fstat(int(f.Fd()), &after); err != nil || (!p.Live && after.Ctim != st.Ctim) {
-		return errors.Join(errChanged, err)
+		return errors.Join(filecopy.ErrChanged, err)
 	}
 	settled := time.Unix(st.Ctim.Unix()).Before(p.Settled)
 	p.files[e.Path] = sentFile{inode: inode{st.Dev, st.Ino}, changed: st.Ctim, settled: settled, sums: sums}

@@ -58,12 +58,7 @@ type notifier struct {
 }
 
 // New returns the notification feature. Without a destination, it only keeps the record of incidents.
-func New(host feature.Host, clusterName string) feature.Feature {
-	return NewWithDetails(host, clusterName, Details{})
-}
-
-// NewWithDetails is like [New], and adds the descriptions of commits and links to notifications.
-func NewWithDetails(host feature.Host, clusterName string, details Details) feature.Feature {
+func New(host feature.Host, clusterName string, details Details) feature.Feature {
 	n := notifier{host, clusterName, details}
 	list := func(context.Context, api.Reader, struct{}) ([]api.NotifyInfo, error) {
 		return listDestinations(host.View()), nil

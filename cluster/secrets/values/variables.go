@@ -39,11 +39,8 @@ type store struct {
 	cluster string
 }
 
-// New returns the feature for a cluster without a name.
-func New(host feature.Host) feature.Feature { return NewForCluster(host, "") }
-
-// NewForCluster returns the feature. It tells clients the cluster's name, so that they render as the daemon does.
-func NewForCluster(host feature.Host, cluster string) feature.Feature {
+// New returns the feature. It tells clients the cluster's name, so that they render as the daemon does.
+func New(host feature.Host, cluster string) feature.Feature {
 	s := store{host, cluster}
 	return feature.Feature{
 		Operations: []feature.Operation{

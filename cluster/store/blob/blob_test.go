@@ -261,7 +261,7 @@ func TestManyAtOnce(t *testing.T) {
 				if got, err := s.Read(d); err != nil || string(got) != data {
 					t.Errorf("%q, %v", got, err)
 				}
-				if _, err := s.MaterialiseFile(d, false); err != nil {
+				if _, err := s.MaterialiseFor("", d, false, false); err != nil {
 					t.Error(err)
 				}
 			}
@@ -273,13 +273,13 @@ func TestManyAtOnce(t *testing.T) {
 func TestMaterialise(t *testing.T) {
 	s := open(t, Options{})
 	conf, run := put(t, s, "conf"), put(t, s, "#!/bin/sh\n")
-	l := put(t, s, string(Listing([]manifest.ListingEntry{
+	l := put(t, s, string(manifest.Canonical([]manifest.ListingEntry{
 		{Path: "run.sh", Digest: run, Exec: true},
 		{Path: "conf.d/site.conf", Digest: conf},
 		{Path: "conf.d/default", Link: "../current/x"},
 		{Path: "current", Link: "conf.d"},
 	})))
-	dir, err := s.Materialise(l)
+	dir, err := s.MaterialiseFor("", l, true, false)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -299,26 +299,26 @@ func TestMaterialise(t *testing.T) {
 		t.Errorf("link: %q, %v", link, err)
 	}
 	before, _ := os.Stat(filepath.Join(dir, "run.sh"))
-	again, err := s.Materialise(l)
+	again, err := s.MaterialiseFor("", l, true, false)
 	after, _ := os.Stat(filepath.Join(again, "run.sh"))
 	if err != nil || again != dir || !os.SameFile(before, after) {
 		t.Errorf("the second time: %s, %v", again, err)
 	}
-	file, err := s.MaterialiseFile(run, true)
+	file, err := s.MaterialiseFor("", run, false, true)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if info, err := os.Stat(file); err != nil || info.Mode().Perm() != 0o755 {
 		t.Errorf("%v, %v", info.Mode(), err)
 	}
-	if plain, err := s.MaterialiseFile(run, false); err != nil || plain == file {
+	if plain, err := s.MaterialiseFor("", run, false, false); err != nil || plain == file {
 		t.Errorf("the same file without the bit: %s, %v", plain, err)
 	}
-	if dir2, err := s.Materialise(put(t, s, "[]")); err != nil || dir2 == dir {
+	if dir2, err := s.MaterialiseFor("", put(t, s, "[]"), true, false); err != nil || dir2 == dir {
 		t.Errorf("an empty directory: %s, %v", dir2, err)
 	}
 	// The bytes of a listing may be a file's too.
-	if _, err := s.MaterialiseFile(l, false); err != nil {
+	if _, err := s.MaterialiseFor("", l, false, false); err != nil {
 		t.Error(err)
 	}
 }
@@ -330,15 +330,15 @@ func TestMaterialiseTellsWhatIsMissing(t *testing.T) {
 		t.Fatal(err)
 	}
 	for digest, want := range map[string]error{gone: ErrMissing, bad: ErrDamaged} {
-		l := put(t, s, string(Listing([]manifest.ListingEntry{{Path: "a/b", Digest: digest}})))
-		if _, err := s.Materialise(l); !errors.Is(err, want) || !strings.Contains(err.Error(), "a/b") {
+		l := put(t, s, string(manifest.Canonical([]manifest.ListingEntry{{Path: "a/b", Digest: digest}})))
+		if _, err := s.MaterialiseFor("", l, true, false); !errors.Is(err, want) || !strings.Contains(err.Error(), "a/b") {
 			t.Errorf("%v, want %v", err, want)
 		}
 	}
-	if _, err := s.Materialise(gone); !errors.Is(err, ErrMissing) {
+	if _, err := s.MaterialiseFor("", gone, true, false); !errors.Is(err, ErrMissing) {
 		t.Error(err)
 	}
-	if _, err := s.MaterialiseFile(gone, false); !errors.Is(err, ErrMissing) {
+	if _, err := s.MaterialiseFor("", gone, false, false); !errors.Is(err, ErrMissing) {
 		t.Error(err)
 	}
 	if left := leftovers(t, s); len(left) != 0 {
@@ -391,8 +391,8 @@ func FuzzListing(f *testing.F) {
 				t.Errorf("%+v passes", e)
 			}
 		}
-		again, err := ParseListing(Listing(list))
-		if err != nil || !bytes.Equal(Listing(again), Listing(list)) {
+		again, err := ParseListing(manifest.Canonical(list))
+		if err != nil || !bytes.Equal(manifest.Canonical(again), manifest.Canonical(list)) {
 			t.Errorf("written and read again: %v", err)
 		}
 	})

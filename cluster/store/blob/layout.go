@@ -44,7 +44,7 @@ func (l layout) mounted(exec bool) string {
 	return l.dir() + "/file"
 }
 
-// LaidOut returns the path that Materialise or MaterialiseFile returns, without creating anything.
+// LaidOut returns the path that MaterialiseFor returns without a stack, without creating anything.
 func (s *Store) LaidOut(digest string, isDir, exec bool) string {
 	return filepath.Join(s.opts.Dir, layoutOf("", digest, isDir).mounted(exec))
 }

@@ -13,7 +13,7 @@ import (
 
 func layOutVersion(t *testing.T, s *blob.Store, stack, version string) (dir, digest string) {
 	t.Helper()
-	listing := blob.Listing([]manifest.ListingEntry{
+	listing := manifest.Canonical([]manifest.ListingEntry{
 		{Path: "same", Digest: blob.Digest([]byte("git")), Size: 3},
 		{Path: "changed", Digest: blob.Digest([]byte(version)), Size: int64(len(version))},
 	})

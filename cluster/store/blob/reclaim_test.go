@@ -19,7 +19,8 @@ import (
 func layOut(t rapid.TB, s *Store, files map[string]string, mounted map[string]bool) (digest, dir string) {
 	var entries []manifest.ListingEntry
 	var blobs [][]byte
-	for name, text := range files {
+	for _, name := range slices.Sorted(maps.Keys(files)) {
+		text := files[name]
 		e := manifest.ListingEntry{Path: name, Link: text}
 		if !strings.HasPrefix(text, "@") {
 			data, exec := strings.CutPrefix(text, "!")
@@ -28,10 +29,10 @@ func layOut(t rapid.TB, s *Store, files map[string]string, mounted map[string]bo
 		}
 		entries = append(entries, e)
 	}
-	digest = Digest(Listing(entries))
+	digest = Digest(manifest.Canonical(entries))
 	mounted[digest] = true
-	_, putErr := s.PutBatch(append(blobs, Listing(entries)))
-	dir, err := s.Materialise(digest)
+	_, putErr := s.PutBatch(append(blobs, manifest.Canonical(entries)))
+	dir, err := s.MaterialiseFor("", digest, true, false)
 	if err := errors.Join(putErr, err); err != nil {
 		t.Fatal(err)
 	}

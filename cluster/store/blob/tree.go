@@ -80,19 +80,9 @@ func checkEntry(e manifest.ListingEntry) error {
 	return nil
 }
 
-// Materialise lays out a content directory from its listing and returns its path, for read-only mounting. It is complete or not there: what is there
-// already is verified and used again. Files have mode 0644 or 0755, as in a Git checkout.
-// A missing or damaged blob is reported with its path.
-func (s *Store) Materialise(listing string) (string, error) {
-	return s.MaterialiseFor("", listing, true, false)
-}
-
-// MaterialiseFile lays out one file and returns its path, for read-only mounting.
-func (s *Store) MaterialiseFile(digest string, exec bool) (string, error) {
-	return s.MaterialiseFor("", digest, false, exec)
-}
-
-// MaterialiseFor is Materialise or MaterialiseFile for one stack, which shares the result with no other.
+// MaterialiseFor lays out a file, or a directory from its listing, and returns its path for read-only mounting. A stack
+// shares it with no other. It is complete or absent, and an existing one is verified and reused. Files have mode 0644
+// or 0755, as in a Git checkout. A missing or damaged blob is reported with its path.
 func (s *Store) MaterialiseFor(stack, digest string, isDir, exec bool) (string, error) {
 	// The same bytes may be mounted with both modes.
 	list := []manifest.ListingEntry{{Path: "file", Digest: digest}, {Path: "program", Digest: digest, Exec: true}}
@@ -227,16 +217,6 @@ func modeOf(e manifest.ListingEntry) fs.FileMode {
 		return 0o755
 	}
 	return 0o644
-}
-
-// Listing writes a listing in the one form that ParseListing reads and that gives equal directories equal digests: sorted by path.
-func Listing(entries []manifest.ListingEntry) []byte {
-	sorted := slices.Clone(entries)
-	slices.SortFunc(sorted, func(a, b manifest.ListingEntry) int { return strings.Compare(a.Path, b.Path) })
-	if sorted == nil {
-		sorted = []manifest.ListingEntry{}
-	}
-	return manifest.Canonical(sorted)
 }
 
 func tempName() string { return rand.Text() }

@@ -20,13 +20,13 @@ func TestEditsAreFoundAndUndone(t *testing.T) {
 	check(err)
 	defer s.Close()
 	digest := blob.Digest([]byte("git"))
-	listing := blob.Listing([]manifest.ListingEntry{
+	listing := manifest.Canonical([]manifest.ListingEntry{
 		{Path: "edited", Digest: digest}, {Path: "link", Link: "same"}, {Path: "same", Digest: digest},
 		{Path: "sub/removed", Digest: digest},
 	})
 	_, err = s.PutBatch([][]byte{[]byte("git"), listing})
 	check(err)
-	dir, err := s.Materialise(blob.Digest(listing))
+	dir, err := s.MaterialiseFor("", blob.Digest(listing), true, false)
 	check(err, os.WriteFile(dir+"/edited", []byte("GIT"), 0), os.RemoveAll(dir+"/sub"), os.Remove(dir+"/link"),
 		os.WriteFile(dir+"/added", []byte("x"), 0o600), os.WriteFile(dir+"/mount-point", nil, 0o600))
 	before, err := os.Stat(dir + "/edited")
@@ -35,7 +35,7 @@ func TestEditsAreFoundAndUndone(t *testing.T) {
 		if edits, err := s.Edits(dir, blob.Digest(listing), true); err != nil || len(edits) != want {
 			t.Errorf("got %v, %v, want %d edits", edits, err, want)
 		}
-		_, err = s.Materialise(blob.Digest(listing))
+		_, err = s.MaterialiseFor("", blob.Digest(listing), true, false)
 		check(err)
 	}
 	if after, err := os.Stat(dir + "/edited"); err != nil || !os.SameFile(before, after) {

@@ -3,7 +3,6 @@ package gossip
 import (
 	"bytes"
 	"net/netip"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -366,10 +365,6 @@ func TestMetaSpreads(t *testing.T) {
 		w := newWeb()
 		all := cluster(t, w, 4, 2)
 		meta := all[3].conf.Meta
-		meta.Format, meta.Raft = 9, "10.0.0.4:7444"
-		if err := all[3].SetMeta(meta); err != nil {
-			t.Fatal(err)
-		}
 		wait.Until(t, 5*time.Second, "all know", func() bool {
 			for _, n := range all {
 				if m, _ := n.member("n4"); m.Meta != meta {
@@ -378,22 +373,16 @@ func TestMetaSpreads(t *testing.T) {
 			}
 			return true
 		})
-		meta.Role = Server
-		if err := all[3].SetMeta(meta); err == nil || !strings.Contains(err.Error(), "role") {
-			t.Errorf("a new role: %v", err)
-		}
 	})
 }
 
-// A node may start before the node it is to join, and be told seeds later.
+// A node may start before the node it is to join.
 func TestLateSeeds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWeb()
 		conf := w.config(2, Server)
-		conf.Seeds = nil
+		conf.Seeds = []string{"nowhere", addressOf(1)}
 		two := start(t, conf)
-		time.Sleep(time.Minute)
-		two.Join("nowhere", addressOf(1))
 		time.Sleep(time.Minute)
 		if !two.log.has("failed to join gossip") {
 			t.Error("nobody was told that the join fails")

@@ -25,9 +25,7 @@ var errFull = fmt.Errorf("the cluster has reached the limit of %d nodes", maxMem
 
 // NodeMeta returns the metadata that memberlist gossips for this node.
 func (d *delegate) NodeMeta(int) []byte {
-	d.g.mu.Lock()
-	defer d.g.mu.Unlock()
-	return nodeMeta{d.g.conf.Cluster, d.g.conf.Incarnation, d.g.meta}.encode()
+	return nodeMeta{d.g.conf.Cluster, d.g.conf.Incarnation, d.g.conf.Meta}.encode()
 }
 
 // NotifyMsg receives a message from another node's failure detector.
@@ -223,17 +221,13 @@ func (g *Gossip) wakeConnect() {
 	}
 }
 
-// connect joins the cluster, reconnects to lost members after a partition, and broadcasts changed metadata.
+// connect joins the cluster, and reconnects to lost members after a partition.
 func (g *Gossip) connect(ctx context.Context, m *memberlist.Memberlist) {
 	retry, last := retryMin, ""
 	settle, known := 0, 0
 	var settled time.Time // time of the last push/pull with a seed
 	for {
 		do := g.pendingWork()
-		if do.meta {
-			// An error means only that no peer has the update yet. memberlist keeps broadcasting it.
-			_ = m.UpdateNode(time.Millisecond)
-		}
 		for _, address := range do.contact {
 			if _, err := m.Join([]string{address}); err != nil {
 				g.log.Debug("failed to contact a node", "address", address)
@@ -298,7 +292,6 @@ type connectWork struct {
 	seeds   []string      // all but this node's own address
 	join    bool          // join through the seeds: this node is alone or not accepted
 	contact []string      // addresses of unknown senders, and of one lost member
-	meta    bool          // the metadata has changed
 	fresh   string        // address of a recently expected node, which gossip may still announce
 	quiet   time.Duration // time since the last such node was expected
 }
@@ -306,8 +299,8 @@ type connectWork struct {
 func (g *Gossip) pendingWork() connectWork {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	do := connectWork{contact: g.toContact, meta: g.metaNew}
-	g.toContact, g.metaNew = nil, false
+	do := connectWork{contact: g.toContact}
+	g.toContact = nil
 	alone := true
 	var dead, fresh []string
 	var last time.Duration
@@ -330,7 +323,7 @@ func (g *Gossip) pendingWork() connectWork {
 		g.turn++
 		do.fresh, do.quiet = fresh[g.turn%len(fresh)], g.now()-last
 	}
-	do.seeds = slices.DeleteFunc(slices.Clone(g.seeds), func(s string) bool { return s == g.address.String() })
+	do.seeds = slices.DeleteFunc(slices.Clone(g.conf.Seeds), func(s string) bool { return s == g.address.String() })
 	do.join = len(do.seeds) > 0 && (alone || g.conflict)
 	g.conflict = false
 	if len(dead) > 0 {

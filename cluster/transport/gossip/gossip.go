@@ -104,10 +104,7 @@ type Gossip struct {
 	mu             sync.Mutex
 	ran            bool
 	start          time.Time
-	address        netip.AddrPort // the advertised address; zero until Run
-	meta           Meta
-	metaNew        bool // meta has not been broadcast yet
-	seeds          []string
+	address        netip.AddrPort       // the advertised address; zero until Run
 	conflict       bool                 // peers still list this node at another address
 	turn           int                  // selects the next lost member to contact
 	unknownSenders map[string]time.Time // addresses of unknown senders, and when each was recorded
@@ -141,7 +138,6 @@ func Open(conf Config) (*Gossip, error) {
 	}
 	return &Gossip{
 		conf: conf, ring: ring, log: conf.Logger, wake: make(chan struct{}, 1),
-		meta: conf.Meta, seeds: conf.Seeds,
 		detector: newDetector(conf.ID, conf.Incarnation, conf.Timing, conf.Meta.Role == Server),
 		entries:  map[string]*entry{}, forgotten: map[string]bool{}, warned: map[string]time.Time{},
 		unknownSenders: map[string]time.Time{}, changed: make(chan struct{}),
@@ -393,7 +389,7 @@ func (g *Gossip) warnRejected(node, problem string) {
 func (g *Gossip) Members() []Member {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	self := Member{ID: g.conf.ID, Incarnation: g.conf.Incarnation, Meta: g.meta, Since: g.start, Heard: true}
+	self := Member{ID: g.conf.ID, Incarnation: g.conf.Incarnation, Meta: g.conf.Meta, Since: g.start, Heard: true}
 	if g.address.IsValid() {
 		self.Address = g.address.String()
 	}
@@ -414,39 +410,6 @@ func (g *Gossip) Changed() <-chan struct{} {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.changed
-}
-
-// SetMeta changes this node's metadata, except for its role. Peers receive it within a second or two.
-//
-// Deprecated: The metadata does not change while an agent runs. Set Config.Meta instead.
-func (g *Gossip) SetMeta(meta Meta) error {
-	if err := meta.check(); err != nil {
-		return fmt.Errorf("update node metadata: %w", err)
-	}
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if meta.Role != g.meta.Role {
-		return fmt.Errorf("update node metadata: the role is %s and cannot change", g.meta.Role)
-	}
-	if meta != g.meta {
-		g.meta, g.metaNew = meta, true
-		g.publish(true)
-		g.wakeConnect()
-	}
-	return nil
-}
-
-// Join adds seeds. They are tried in the background until one responds, and again whenever this node has lost all
-// peers.
-func (g *Gossip) Join(seeds ...string) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	for _, s := range seeds {
-		if !slices.Contains(g.seeds, s) {
-			g.seeds = append(g.seeds, s)
-		}
-	}
-	g.wakeConnect()
 }
 
 // Expect adds a node that should be a member, with its last known incarnation, gossip address and role. A member with

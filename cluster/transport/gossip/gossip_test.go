@@ -153,11 +153,11 @@ func TestLoopback(t *testing.T) {
 				ID: id(i), Incarnation: 1, Cluster: "c1", Bind: "127.0.0.1:0", Keys: [][]byte{key}, Meta: Meta{Role: Server},
 				Timing: Timing{Beat: 50 * time.Millisecond, Suspect: 500 * time.Millisecond, Gone: 2 * time.Second},
 			}
+			if len(all) > 0 {
+				conf.Seeds = []string{all[0].Members()[0].Address}
+			}
 			n := start(t, conf)
 			wait.Until(t, 10*time.Second, "it listens", func() bool { return n.Members()[0].Address != "" })
-			if len(all) > 0 {
-				n.Join(all[0].Members()[0].Address)
-			}
 			all = append(all, n)
 			wait.Until(t, 20*time.Second, "all are here", func() bool { return whole(all, i) })
 		}

@@ -186,9 +186,6 @@ func (r *Roots) all() []*x509.Certificate {
 	return append(slices.Clone(r.certs), r.crossSigned)
 }
 
-// Cluster returns the ID of the cluster that the roots belong to.
-func (r *Roots) Cluster() string { return r.cluster }
-
 // Fingerprints returns the fingerprints of the roots, oldest first. The last is the signing root, which tokens pin.
 func (r *Roots) Fingerprints() []Fingerprint {
 	var list []Fingerprint

@@ -91,7 +91,8 @@ func TestAWeek(t *testing.T) {
 
 		var held []Held
 		for name, p := range nodes {
-			held = append(held, p.Identity().Peer().Held())
+			peer := p.Identity().Peer()
+			held = append(held, Held{peer.Node, peer.Root, peer.NotAfter})
 			again, err := p.Dial(ctx, protoAPI, server, "n-0")
 			if err != nil {
 				t.Fatalf("%s after a week: %v", name, err)

@@ -132,9 +132,6 @@ type Peer struct {
 	NotAfter  time.Time
 }
 
-// Held returns what the Raft log records about the node's certificate, for Roots.Retire.
-func (p Peer) Held() Held { return Held{p.Node, p.Root, p.NotAfter} }
-
 // maxChain bounds the chain that a peer may present: a leaf, two roots and the cross-signed certificate.
 const maxChain = 4
 

@@ -184,18 +184,6 @@ func (p *Port) Revoke(nodes, serials []string) {
 	p.closeMatching(p.checkRevoked)
 }
 
-// CloseNode closes the connections from and to a node. It may open others.
-//
-// Deprecated: Use [Port.Revoke], which also keeps the node from reconnecting.
-func (p *Port) CloseNode(node string) {
-	p.closeMatching(func(c *conn) error {
-		if c.peer == nil || c.peer.Node != node {
-			return nil
-		}
-		return errors.New("connections closed on request")
-	})
-}
-
 // closeMatching closes the connections for which check returns an error. It sends no TLS close_notify and does not wait
 // for the peers.
 func (p *Port) closeMatching(check func(*conn) error) {

@@ -120,9 +120,6 @@ func NewToken(role Role, roots *Roots, expires time.Time) (Token, Record, error)
 	return t, Record{Hash: t.hash(), Role: role, Expires: expires}, nil
 }
 
-// ID is that of the token.
-func (r Record) ID() string { return r.Hash[:min(len(r.Hash), 8)] }
-
 // Check returns nil if a machine with this key may join with the token, and a refusal otherwise. r is the record with
 // the token's ID, or nil if there is none. roots are the cluster's roots. Check also accepts the key that already used
 // the token: it joins as r.UsedBy again, unless that node has been removed.
@@ -143,11 +140,4 @@ func (r *Record) Check(t Token, key Fingerprint, roots *Roots, now time.Time) er
 			t.ID(), stamp(r.Expires))
 	}
 	return nil
-}
-
-// Use returns the record after a node has joined with the token. The Raft log replaces the checked record by
-// compare-and-swap, so only one of two racing machines joins.
-func (r Record) Use(node string, key Fingerprint, now time.Time) Record {
-	r.UsedBy, r.UsedKey, r.UsedAt = node, key, now
-	return r
 }

@@ -217,7 +217,7 @@ func (l *ledger) token(t testing.TB, role Role, life time.Duration) Token {
 	if err != nil {
 		t.Fatal(err)
 	}
-	l.tokens[rec.ID()] = rec
+	l.tokens[tok.ID()] = rec
 	return tok
 }
 
@@ -252,7 +252,8 @@ func (l *ledger) Admit(_ context.Context, c Candidate) (Admission, error) {
 	if rec.UsedBy != "" && l.nodes[rec.UsedBy] == "" {
 		return Admission{}, Refuse(CodeRevoked, "node %s was removed", rec.UsedBy)
 	}
-	l.tokens[c.Token.ID()] = rec.Use(c.Node, c.Key, l.clock.Now())
+	rec.UsedBy, rec.UsedKey, rec.UsedAt = c.Node, c.Key, l.clock.Now()
+	l.tokens[c.Token.ID()] = rec
 	l.nodes[c.Node], l.names[c.Name] = rec.Role, c.Node
 	l.seen = append(l.seen, c)
 	return Admission{c.Node, rec.Role, json.RawMessage(`{"gossip":"key"}`)}, nil

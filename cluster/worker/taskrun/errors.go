@@ -11,8 +11,6 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
-var errNoSpace = syscall.ENOSPC
-
 // The reasons of failed actions.
 const (
 	ReasonUndrained = "task.undrained"
@@ -42,7 +40,7 @@ func Classify(v converge.Verb, err error) converge.Trouble {
 		t.Reason.Cause.Code = state.CauseSurvivedKill
 	case errors.As(err, &reasoned):
 		t.Reason.ID, t.Fault = reasoned.id, reasoned.fault
-	case errors.Is(err, errNoSpace):
+	case errors.Is(err, syscall.ENOSPC):
 		t.Reason.ID = catalog.DiskFull
 	case errors.Is(err, runtime.ErrImageMissing) || v == converge.Pull && errors.Is(err, runtime.ErrNotFound):
 		t.Reason.ID, t.Fault = catalog.ImageMissing, true

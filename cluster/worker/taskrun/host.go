@@ -53,8 +53,9 @@ type Network interface {
 	Established(ctx context.Context, backend netip.Addr, ports ...uint16) (int, error)
 }
 
-// Content provides repository files for containers to mount.
+// Content provides repository files for containers to mount. cluster/store/blob implements it.
 type Content interface {
+	// Materialise returns the path of a read-only file, or directory tree, with the content of the digest.
 	Materialise(ctx context.Context, digest string, dir, exec bool) (path string, err error)
 }
 
@@ -62,7 +63,11 @@ type Content interface {
 type Log interface {
 	View() *state.View
 	Changed(after uint64) <-chan struct{}
+	// Settled reports whether the replica has everything that was decided before this agent started. Once true, it
+	// stays true.
 	Settled() bool
+	// Report proposes items and their events on behalf of this node. After an error, the caller must propose them
+	// again.
 	Report(ctx context.Context, items []state.Item, events []state.Event) error
 }
 

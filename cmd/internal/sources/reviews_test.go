@@ -100,7 +100,7 @@ func (f *forgeTest) startNode() {
 	}, worker.Config{Node: "n1", Network: blockedNetwork{}, RunDir: runDir, DataRoot: t.TempDir(), LogDir: t.TempDir()})
 	reviewer := pullrequest.New(f.node.Host(), f.reviews, "test")
 	f.routes = reviewer.Routes
-	f.node.Add(reviewer, writeback.New(f.reviews, fixedRegistry{}))
+	f.node.Add(reviewer, writeback.New(feature.Host{}, f.reviews, fixedRegistry{}))
 	f.node.Add(values.New(f.node.Host()))
 	done := make(chan error, 1)
 	go func() { done <- f.node.Run(t.Context()) }()
