@@ -21,13 +21,13 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/deploy/diff"
 	"github.com/gitopsd/gitopsd/cluster/deploy/localsource"
 	"github.com/gitopsd/gitopsd/cluster/deploy/sitecheck"
-	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
 	"github.com/gitopsd/gitopsd/cluster/observe/diskspace"
 	"github.com/gitopsd/gitopsd/cluster/observe/logship"
 	"github.com/gitopsd/gitopsd/cluster/observe/teams"
 	"github.com/gitopsd/gitopsd/cluster/traffic/netpolicy"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/plain/ctxtime"
 )
 
 // deployPinned deploys the stack shop on b and the stack blog on a. No worker runs their tasks.

@@ -25,13 +25,14 @@ type oldCluster struct {
 func newOldCluster(t *testing.T, w *world) *oldCluster {
 	c := &oldCluster{leader: w.machine("a"), old: w.machine("old")}
 	w.routes = func(m *machine) []api.Route {
-		return m.Add(feature.Feature{
+		m.Add(feature.Feature{
 			Controllers: []control.Controller{control.OnLeader("probe", func(context.Context, control.Leader) error {
 				c.hasRun.Store(true)
 				return nil
 			})},
 			Announce: func(context.Context, string, state.Reason) { c.notices.Add(1) },
 		})
+		return nil
 	}
 	// A record that never registers keeps the log old until the worker has joined.
 	c.leader.seedLog(t, state.Set("n-seed", state.Node{Name: "seed", Role: state.RoleWorker, Format: 12, SealKey: c.old.key.Public()}))

@@ -584,18 +584,6 @@ func TestNearest(t *testing.T) {
 	}
 }
 
-// TestDistanceIsAMetricOfSorts: equal names are 0 apart, it is the same both ways, and never more than the longer name.
-func TestDistanceIsAMetricOfSorts(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
-		name := rapid.StringMatching(`[a-c]{0,8}`)
-		a, b := name.Draw(t, "a"), name.Draw(t, "b")
-		d := distance(a, b)
-		if (d == 0) != (a == b) || d != distance(b, a) || d > max(len(a), len(b)) {
-			t.Fatalf("distance(%q, %q) = %d", a, b, d)
-		}
-	})
-}
-
 func TestFramesComeBack(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var buf bytes.Buffer

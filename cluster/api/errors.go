@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/agnivade/levenshtein"
+
 	"github.com/gitopsd/gitopsd/cluster/internal/clip"
 )
 
@@ -134,7 +136,7 @@ func Nearest(typed string, names []string) []string {
 	var found []near
 	for _, n := range names {
 		low := strings.ToLower(n)
-		d := distance(typed, clip.Marked(low, 100))
+		d := levenshtein.ComputeDistance(typed, clip.Marked(low, 100))
 		if strings.HasPrefix(low, typed) || strings.HasSuffix(low, "/"+typed) {
 			d = min(d, 1)
 		}
@@ -148,27 +150,4 @@ func Nearest(typed string, names []string) []string {
 		out = append(out, f.name)
 	}
 	return out
-}
-
-// distance returns the edit distance from a to b, counting insertions, deletions, substitutions and adjacent swaps.
-func distance(a, b string) int {
-	before, last, row := make([]int, len(b)+1), make([]int, len(b)+1), make([]int, len(b)+1)
-	for j := range last {
-		last[j] = j
-	}
-	for i := 1; i <= len(a); i++ {
-		row[0] = i
-		for j := 1; j <= len(b); j++ {
-			cost := 1
-			if a[i-1] == b[j-1] {
-				cost = 0
-			}
-			row[j] = min(last[j]+1, row[j-1]+1, last[j-1]+cost)
-			if i > 1 && j > 1 && a[i-1] == b[j-2] && a[i-2] == b[j-1] {
-				row[j] = min(row[j], before[j-2]+1)
-			}
-		}
-		before, last, row = last, row, before
-	}
-	return last[len(b)]
 }

@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
+	"github.com/gitopsd/gitopsd/sync/plain/ctxtime"
 )
 
 const maxProfileSeconds = 600

@@ -4,10 +4,10 @@ import (
 	"context"
 	"time"
 
-	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
 	"github.com/gitopsd/gitopsd/cluster/network"
 	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
+	"github.com/gitopsd/gitopsd/sync/plain/ctxtime"
 )
 
 // UseDataKeeper sets the keeper. Call it before Run.

@@ -16,8 +16,8 @@ import (
 
 	"github.com/gitopsd/gitopsd/cmd/internal/adopt"
 	"github.com/gitopsd/gitopsd/cmd/internal/formats"
-	"github.com/gitopsd/gitopsd/cmd/internal/output"
 	"github.com/gitopsd/gitopsd/sync/compose"
+	"github.com/gitopsd/gitopsd/sync/plain"
 )
 
 type adoptOptions struct {
@@ -237,7 +237,7 @@ func listAdoptionSteps(p adopt.Preview, step func(name string, objects ...string
 		}
 		switch d.Action {
 		case adopt.Copy:
-			step("copy", name+" ("+output.Size(d.Bytes)+") to "+d.Destination)
+			step("copy", name+" ("+plain.Size(d.Bytes)+") to "+d.Destination)
 		case adopt.InPlace:
 			step("use in place", name)
 		case adopt.FromGit:

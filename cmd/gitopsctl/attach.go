@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cmd/internal/await"
+	"github.com/gitopsd/gitopsd/sync/plain/ctxtime"
 )
 
 func (c *cli) attachCmd() *cobra.Command {
@@ -61,6 +61,6 @@ type delayedEnd struct {
 }
 
 func (d delayedEnd) Read([]byte) (int, error) {
-	await.Sleep(d.ctx, d.delay)
+	ctxtime.Sleep(d.ctx, d.delay)
 	return 0, io.EOF
 }

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -228,9 +227,5 @@ func (c *cli) clusterFlag(ctx context.Context) string {
 	if info.Cluster == "" {
 		return ""
 	}
-	name := report.CleanLine(info.Cluster)
-	if !regexp.MustCompile(`^[\w.-]+$`).MatchString(info.Cluster) {
-		return " --cluster '" + strings.ReplaceAll(name, "'", `'\''`) + "'"
-	}
-	return " --cluster " + info.Cluster
+	return " --cluster " + manifest.ShellWord(report.CleanLine(info.Cluster))
 }

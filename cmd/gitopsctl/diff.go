@@ -155,7 +155,7 @@ func (c *cli) writeDifferences(all []api.Difference) {
 				what = " runs " + revision(d.Running)
 			}
 			if len(d.Tasks) > 0 {
-				what += " in " + report.Plural(len(d.Tasks), "task")
+				what += " in " + state.Count(len(d.Tasks), "task")
 			}
 			fmt.Fprintln(c.out, c.paint(report.Bold, report.CleanLine(d.Task))+report.CleanLine(what))
 		}

@@ -15,7 +15,7 @@ import (
 	"golang.org/x/term"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cmd/internal/await"
+	"github.com/gitopsd/gitopsd/sync/plain/ctxtime"
 )
 
 // exitExec says that a command could not be run, as apart from one that failed.
@@ -156,7 +156,7 @@ func (c *cli) openSession(ctx context.Context, o execOptions) (int, error) {
 	defer context.AfterFunc(ctx, func() {
 		if forwardSignal(session, daemon, o.req, context.Cause(ctx)) != nil {
 			// The command may have just exited, or be about to start.
-			if await.Sleep(session, time.Second) && forwardSignal(session, daemon, o.req, context.Cause(ctx)) != nil {
+			if ctxtime.Sleep(session, time.Second) && forwardSignal(session, daemon, o.req, context.Cause(ctx)) != nil {
 				disconnect()
 			}
 		}
@@ -205,7 +205,7 @@ const signalTime = 50 * time.Millisecond
 func (w wholeInput) Read(p []byte) (int, error) {
 	n, err := w.in.Read(p)
 	if errors.Is(err, io.EOF) {
-		if !await.Sleep(w.ctx, signalTime) {
+		if !ctxtime.Sleep(w.ctx, signalTime) {
 			err = w.ctx.Err()
 		}
 	}

@@ -10,8 +10,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/api/report"
-	"github.com/gitopsd/gitopsd/cmd/internal/output"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/plain"
 )
 
 const nodeExitCodes = "\n\nExit codes: 0 success, 2 error or a node that did not answer."
@@ -72,7 +72,7 @@ func (c *cli) printImages(nodes []api.NodeImages) error {
 			}
 			_, digest, _ := strings.Cut(img.Digest, ":")
 			t.add(imageName(img), text(n.Node), text(imageName(img)), text(fmt.Sprintf("%.12s", digest)),
-				text(output.Size(img.Size)), text(c.when(img.Added)), text(status),
+				text(plain.Size(img.Size)), text(c.when(img.Added)), text(status),
 				text(strings.Join(img.Stacks, ",")), text(strings.Join(img.Names, ",")))
 		}
 	}
@@ -135,16 +135,16 @@ func (c *cli) pruneImages(ctx context.Context, req api.PruneRequest) error {
 	}
 	freed := ""
 	if count > 0 {
-		freed = ", " + output.Size(size)
+		freed = ", " + plain.Size(size)
 	}
 	if files > 0 {
-		freed += ", and " + output.Size(files) + " of files that earlier revisions mounted"
+		freed += ", and " + plain.Size(files) + " of files that earlier revisions mounted"
 	}
 	if caches > 0 {
-		freed += ", and " + output.Size(caches) + " of build caches"
+		freed += ", and " + plain.Size(caches) + " of build caches"
 	}
 	if !c.structured() {
-		fmt.Fprintf(c.out, "%s %s%s\n", verb, report.Plural(count, "image"), freed)
+		fmt.Fprintf(c.out, "%s %s%s\n", verb, state.Count(count, "image"), freed)
 	}
 	return err
 }
@@ -177,13 +177,13 @@ func (c *cli) printDisks(nodes []api.NodeDisk) error {
 		if size == 0 {
 			return text("")
 		}
-		return text(output.Size(size))
+		return text(plain.Size(size))
 	}
 	var errs []error
 	for _, n := range nodes {
 		errs = append(errs, nodeError(n.Node, n.Error))
 		for _, use := range n.Uses {
-			used, free := output.Size(use.Used), text(output.Size(use.Free))
+			used, free := plain.Size(use.Used), text(plain.Size(use.Free))
 			if use.Partial {
 				used = ">" + used
 			}

@@ -13,10 +13,10 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/api/report"
-	"github.com/gitopsd/gitopsd/cmd/internal/output"
 	"github.com/gitopsd/gitopsd/reconcile/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
+	"github.com/gitopsd/gitopsd/sync/plain"
 )
 
 func (c *cli) nodeCmd() *cobra.Command {
@@ -87,7 +87,7 @@ func (c *cli) getNodes(ctx context.Context) error {
 func reserved[T fmt.Stringer](by, of T) string { return fmt.Sprintf("%s/%s", by, of) }
 
 func reservedMemory(n api.NodeInfo) string {
-	return output.Size(int64(n.ReservedMemory)) + "/" + output.Size(int64(n.Memory))
+	return plain.Size(int64(n.ReservedMemory)) + "/" + plain.Size(int64(n.Memory))
 }
 
 func roleName(role state.Role, restricted bool) string {

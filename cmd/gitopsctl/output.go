@@ -84,7 +84,7 @@ func (c *cli) width() int {
 func (c *cli) writeProblems(problems []manifest.Problem) { c.textReport().Problems(problems) }
 
 // plural is short for a formatter that most commands use.
-var plural = report.Plural
+var plural = state.Count
 
 // paint colors text on a terminal.
 func (c *cli) paint(s report.Style, text string) string { return s.Paint(text, c.useColor()) }

@@ -11,8 +11,8 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/api/report"
-	"github.com/gitopsd/gitopsd/cmd/internal/output"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/plain"
 )
 
 func (c *cli) failoverCmd() *cobra.Command {
@@ -117,7 +117,7 @@ func standbyTable(all []api.Standby) *table {
 	for _, s := range all {
 		age, sent, pause, mode, result := "", "", "", "manual", cell{string(s.State), report.Warn}
 		if !s.Taken.IsZero() && s.State != api.StandbyFailedOver {
-			age, sent, pause = s.Age.String(), output.Size(s.Sent), s.Pause.Std().Round(time.Millisecond).String()
+			age, sent, pause = s.Age.String(), plain.Size(s.Sent), s.Pause.Std().Round(time.Millisecond).String()
 		}
 		if s.Automatic && s.FewServers {
 			mode = "limited"

@@ -6,10 +6,10 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cmd/internal/await"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
+	"github.com/gitopsd/gitopsd/sync/plain/ctxtime"
 )
 
 // A deployed stack that is down has outageChecks times progressInterval to come back, as after a restart. It has
@@ -167,7 +167,7 @@ func (c *cli) settledStatus(ctx context.Context, stacks []string) (api.Status, e
 		if !isPending && (!isDown || outages >= limit) {
 			return st, nil
 		}
-		if !await.Sleep(ctx, progressInterval) {
+		if !ctxtime.Sleep(ctx, progressInterval) {
 			return st, ctx.Err()
 		}
 	}

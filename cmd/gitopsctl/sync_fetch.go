@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cmd/internal/await"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
+	"github.com/gitopsd/gitopsd/sync/plain/ctxtime"
 )
 
 // The pause before another fetch doubles between these.
@@ -85,7 +85,7 @@ func (c *cli) fetch(ctx context.Context, source, stack string, o syncOptions) (a
 		if pause == minFetchPause {
 			c.noteWrapped(failure.Message + "; trying again until the timeout")
 		}
-		if !await.Sleep(ctx, pause) {
+		if !ctxtime.Sleep(ctx, pause) {
 			return res, fmt.Errorf("%w %s: %w", errSourceTimeout, sourceWaits[failure.Reason], err)
 		}
 	}

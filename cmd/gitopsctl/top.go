@@ -12,10 +12,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cmd/internal/await"
-	"github.com/gitopsd/gitopsd/cmd/internal/output"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
+	"github.com/gitopsd/gitopsd/sync/plain"
+	"github.com/gitopsd/gitopsd/sync/plain/ctxtime"
 )
 
 // topInterval is the time between the two samples that give a CPU rate.
@@ -80,7 +80,7 @@ func (c *cli) topProcesses(ctx context.Context, container string, tasks []status
 		found = slices.DeleteFunc(found, func(p api.Process) bool { return container != "" && p.Container != container })
 		for _, p := range found {
 			t.add(p.Task, text(p.Task), text(p.Container), number(p.PID), number(p.Parent), number(p.UID),
-				text(p.State), text(output.Size(p.Memory)), text(p.Name), number(p.Threads), text(task.NodeName))
+				text(p.State), text(plain.Size(p.Memory)), text(p.Name), number(p.Threads), text(task.NodeName))
 		}
 		all = append(all, found...)
 	}
@@ -98,7 +98,7 @@ func (c *cli) topUsage(ctx context.Context, stack, container string, tasks []sta
 	if err != nil {
 		return err
 	}
-	await.Sleep(ctx, topInterval)
+	ctxtime.Sleep(ctx, topInterval)
 	second, err := api.GetStats.Call(ctx, c.daemon(), api.StatsQuery{Stack: stack})
 	if err != nil {
 		return err
@@ -154,11 +154,11 @@ func (r topRow) cells(node string) []cell {
 	}
 	limit := ""
 	if r.MemoryLimit > 0 {
-		limit = output.Size(r.MemoryLimit)
+		limit = plain.Size(r.MemoryLimit)
 	}
 	return []cell{
 		text(r.Task), text(r.Container), text(node), text(fmt.Sprintf("%.1f%%", r.CPUPercent)),
-		text(output.Size(r.MemoryWorkingSet)), text(limit), text(strconv.FormatInt(r.Pids, 10)),
-		text(output.Size(received) + " / " + output.Size(sent)), text(output.Size(read) + " / " + output.Size(written)),
+		text(plain.Size(r.MemoryWorkingSet)), text(limit), text(strconv.FormatInt(r.Pids, 10)),
+		text(plain.Size(received) + " / " + plain.Size(sent)), text(plain.Size(read) + " / " + plain.Size(written)),
 	}
 }

@@ -12,8 +12,8 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/api/report"
-	"github.com/gitopsd/gitopsd/cmd/internal/output"
 	"github.com/gitopsd/gitopsd/reconcile/team"
+	"github.com/gitopsd/gitopsd/sync/plain"
 )
 
 func (c *cli) usageCmd() *cobra.Command {
@@ -45,7 +45,7 @@ Exit codes: 0 success, 2 error.`,
 			nodes, _ := api.ListImages.Call(ctx, c.daemon(), api.DiskQuery{}) // a team's token may not see nodes
 			for _, n := range nodes {
 				if n.BuildCaches > 0 {
-					fmt.Fprintf(c.out, "Build caches on %s: %s\n", report.CleanLine(n.Node), output.Size(n.BuildCaches))
+					fmt.Fprintf(c.out, "Build caches on %s: %s\n", report.CleanLine(n.Node), plain.Size(n.BuildCaches))
 				}
 			}
 			return nil
@@ -66,8 +66,8 @@ func (c *cli) printUsage(used api.UsageReport) error {
 	money := func(n float64) string { return strings.TrimSpace(cores(n) + " " + used.Prices.Currency) }
 	add := func(source, stack string, u api.Consumption) {
 		t.add(stack, text(source), text(stack), text(strconv.Itoa(u.Tasks)), text(cores(u.ReservedCores)),
-			measuredCell(u.Cores, cores), text(output.Size(u.ReservedMemory)), measuredCell(u.Memory, output.Size),
-			measuredCell(u.Disk, output.Size), measuredCell(u.Cost, money))
+			measuredCell(u.Cores, cores), text(plain.Size(u.ReservedMemory)), measuredCell(u.Memory, plain.Size),
+			measuredCell(u.Disk, plain.Size), measuredCell(u.Cost, money))
 	}
 	for _, s := range used.Sources {
 		for _, stack := range s.Stacks {

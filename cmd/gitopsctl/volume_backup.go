@@ -13,9 +13,9 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/api/report"
-	"github.com/gitopsd/gitopsd/cmd/internal/output"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
+	"github.com/gitopsd/gitopsd/sync/plain"
 )
 
 const backupTargetHelp = `
@@ -117,7 +117,7 @@ one that no longer exists.` + backupTargetHelp,
 			}
 			for _, s := range all {
 				t.add(s.ID, text(fmt.Sprintf("%.8s", s.ID)), text(c.when(s.Time)), text(s.Service), text(s.Replica),
-					text(s.Trigger), text(string(s.Consistency)), text(output.Size(s.Bytes)),
+					text(s.Trigger), text(string(s.Consistency)), text(plain.Size(s.Bytes)),
 					text(revision(s.Revision)),
 					text(s.Node), text(s.Images[s.Service]), text(s.Cluster))
 			}
@@ -396,7 +396,7 @@ func (c *cli) writeBackups(ctx context.Context, stack string) {
 		}
 		key := state.ServiceKey(b.Stack, b.Service)
 		t.add(key, text(key), text(b.Replica), text(b.Repository), text(c.when(b.LastSuccess)),
-			text(output.Size(b.Bytes)), text(c.ahead(b.Next)), text(c.when(b.LastVerified)), result)
+			text(plain.Size(b.Bytes)), text(c.ahead(b.Next)), text(c.when(b.LastVerified)), result)
 	}
 	fmt.Fprintln(c.out)
 	c.writeTable(&t)

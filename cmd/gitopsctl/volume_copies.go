@@ -16,8 +16,8 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/api/report"
-	"github.com/gitopsd/gitopsd/cmd/internal/output"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/plain"
 )
 
 func (c *cli) volumeCopiesCmd() *cobra.Command {
@@ -49,7 +49,7 @@ Exit codes: 0 success, 2 error.`,
 		}
 		t := table{columns: []string{"ID", "KIND", "DATA", "NODE", "TAKEN", "SIZE", "WRITTEN BY"}, wide: []string{"PATH"}}
 		for _, d := range all {
-			size := output.Size(d.Bytes)
+			size := plain.Size(d.Bytes)
 			if d.Skipped != "" {
 				size = "none: it " + d.Skipped
 			}

@@ -13,7 +13,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/api/report"
-	"github.com/gitopsd/gitopsd/cmd/internal/output"
+	"github.com/gitopsd/gitopsd/sync/plain"
 )
 
 func (c *cli) volumeOperationsCmd() *cobra.Command {
@@ -205,9 +205,9 @@ func describeVolumeProgress(op api.VolumeOperation) string {
 	case op.Finished && op.Error != "":
 		return "failed"
 	case op.Total > 0:
-		return fmt.Sprintf("%s, %s of %s", op.Phase, output.Size(min(op.Bytes, op.Total)), output.Size(op.Total))
+		return fmt.Sprintf("%s, %s of %s", op.Phase, plain.Size(min(op.Bytes, op.Total)), plain.Size(op.Total))
 	case op.Bytes > 0:
-		return op.Phase + ", " + output.Size(op.Bytes)
+		return op.Phase + ", " + plain.Size(op.Bytes)
 	}
 	return op.Phase
 }

@@ -9,8 +9,8 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/api/report"
-	"github.com/gitopsd/gitopsd/cmd/internal/output"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/plain"
 )
 
 func (c *cli) volumeStatusCmd() *cobra.Command {
@@ -45,9 +45,9 @@ func dataSize(d api.DataStatus) string {
 	case d.Bytes == nil:
 		return ""
 	case d.Partial:
-		return ">" + output.Size(*d.Bytes)
+		return ">" + plain.Size(*d.Bytes)
 	}
-	return output.Size(*d.Bytes)
+	return plain.Size(*d.Bytes)
 }
 
 func dataState(d api.DataStatus) cell {

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cmd/internal/await"
+	"github.com/gitopsd/gitopsd/sync/plain/ctxtime"
 )
 
 // daemonPause is how long a command waits before it reconnects to a daemon that stopped.
@@ -23,7 +23,7 @@ func (c *cli) patient(ctx context.Context, do func() error) error {
 		if !isReported {
 			c.note("%v; waiting for it to come back", api.ErrGone)
 		}
-		if !await.Sleep(ctx, daemonPause) {
+		if !ctxtime.Sleep(ctx, daemonPause) {
 			return ctx.Err()
 		}
 	}

@@ -16,9 +16,9 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cmd/internal/await"
 	"github.com/gitopsd/gitopsd/cmd/internal/preflight"
 	"github.com/gitopsd/gitopsd/cmd/internal/service"
+	"github.com/gitopsd/gitopsd/sync/plain/ctxtime"
 )
 
 const (
@@ -200,7 +200,7 @@ func waitForAgent(ctx context.Context, svc service.Service, client *api.Client) 
 		if !svc.IsRunning(ctx) && ctx.Err() == nil {
 			return errors.New("the service exited during startup")
 		}
-		if !await.Sleep(ctx, startPollInterval) {
+		if !ctxtime.Sleep(ctx, startPollInterval) {
 			return fmt.Errorf("the service is not ready: %w", ctx.Err())
 		}
 	}

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cmd/internal/await"
 	"github.com/gitopsd/gitopsd/sync/manifest"
+	"github.com/gitopsd/gitopsd/sync/plain/ctxtime"
 )
 
 const (
@@ -104,7 +104,7 @@ func awaitSource(ctx context.Context, client *api.Client, name string) (api.Sour
 				return source, nil
 			}
 		}
-		if !await.Sleep(ctx, startPollInterval) {
+		if !ctxtime.Sleep(ctx, startPollInterval) {
 			return api.SourceStatus{}, ctx.Err()
 		}
 	}

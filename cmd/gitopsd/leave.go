@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/transport/trust"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // This file tells an operator how to take a machine out of its cluster without losing its volumes.
@@ -22,9 +23,8 @@ const leaveAdvice = "stop gitopsd and run `gitopsd teardown`, which prints the s
 
 // leaveCommand returns a shell command for root that sets the membershipFiles aside.
 func (o *options) leaveCommand() string {
-	dir := "'" + strings.ReplaceAll(o.dataDir, "'", `'\''`) + "'"
 	return fmt.Sprintf(`(cd %s && ls | grep -Ex '%s' | xargs -r mv -t "$(mktemp -d %sXXXX)")`,
-		dir, strings.Join(membershipFiles, "|"), formerPrefix)
+		manifest.ShellWord(o.dataDir), strings.Join(membershipFiles, "|"), formerPrefix)
 }
 
 func (o *options) printLeaveSteps(out io.Writer) {

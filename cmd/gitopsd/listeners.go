@@ -13,7 +13,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/gitopsd/gitopsd/cmd/internal/await"
+	"github.com/gitopsd/gitopsd/sync/plain/ctxtime"
 )
 
 // This file opens the listeners that no container needs: those for metrics, the web UI and webhooks.
@@ -124,7 +124,7 @@ func (l *lateListener) Accept() (net.Conn, error) {
 		if opened, err := l.current(); err == nil {
 			return opened.Accept()
 		}
-		if !await.Sleep(l.ctx, listenRetryInterval) {
+		if !ctxtime.Sleep(l.ctx, listenRetryInterval) {
 			return nil, net.ErrClosed
 		}
 		opened, err := listenTCP(l.ctx, l.address)

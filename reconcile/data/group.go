@@ -74,7 +74,7 @@ func (l *Locator) usersOfMount(stack string, m manifest.Mount) (users []User) {
 	}
 	name := VolumeName(stack, "", 0, m)
 	for _, u := range l.uses[linkKey(stack, m)] {
-		if isWithin(name, u.name) || isWithin(u.name, name) {
+		if IsWithin(name, u.name) || IsWithin(u.name, name) {
 			users = append(users, u.User)
 		}
 	}

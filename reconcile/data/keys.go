@@ -77,8 +77,9 @@ func IsPathKind(kind manifest.MountKind) bool {
 	return kind == manifest.MountData || kind == manifest.MountContent
 }
 
-// isWithin reports whether a path equals dir or is inside it.
-func isWithin(name, dir string) bool {
+// IsWithin reports whether a path equals dir or is inside it. Unlike for [manifest.IsWithin], nothing is inside "/": a
+// monitor that mounts the whole host shares no data.
+func IsWithin(name, dir string) bool {
 	name, dir = path.Clean(name), path.Clean(dir)
 	return name == dir || strings.HasPrefix(name, dir+"/")
 }

@@ -90,7 +90,7 @@ func (l *Locator) ExistingKeys(stack string, spec *manifest.Service, m manifest.
 		return nil
 	}
 	for _, c := range slices.Concat(l.volumes().paths[stack], l.plannedPaths[stack]) {
-		if _, other, _ := strings.Cut(c.Name, "/"); isWithin(name, other) || isWithin(other, name) {
+		if _, other, _ := strings.Cut(c.Name, "/"); IsWithin(name, other) || IsWithin(other, name) {
 			keys = append(keys, c.Name)
 		}
 	}

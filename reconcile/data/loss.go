@@ -274,7 +274,7 @@ func (l *Locator) emptiedPaths(
 		return []string{m.Target}
 	}
 	for _, o := range now.Mounts {
-		isNewInside := o.Target != m.Target && isWithin(o.Target, m.Target) && MountAt(was, o.Target) == nil
+		isNewInside := o.Target != m.Target && IsWithin(o.Target, m.Target) && MountAt(was, o.Target) == nil
 		isMoved := isNewInside && resolve(next, now.Name, o, o.Target) != resolve(old, was.Name, m, o.Target)
 		if isMoved && o.Local() && o.Kind != manifest.MountBind && !o.Seed && !hasData(o) {
 			paths = append(paths, o.Target)

@@ -77,7 +77,7 @@ func (m Mount) Overlaps(o Mount) bool {
 	if m.anonymous || o.anonymous {
 		return m.ID == o.ID
 	}
-	return isWithin(m.ID, o.ID) || isWithin(o.ID, m.ID)
+	return IsWithin(m.ID, o.ID) || IsWithin(o.ID, m.ID)
 }
 
 // Mounts lists the writable data of a service. imageVolumes is [state.Report.Volumes].

@@ -17,7 +17,7 @@ func movedPostgresData(old, next User, was, now *manifest.Container, m manifest.
 	const variable, usual = "PGDATA", "/var/lib/postgresql/data"
 	from := path.Clean(cmp.Or(was.Env[variable], usual))
 	to := path.Clean(cmp.Or(now.Env[variable], usual))
-	wasInMount := from == m.Target || was.Env[variable] != "" && isWithin(from, m.Target)
+	wasInMount := from == m.Target || was.Env[variable] != "" && IsWithin(from, m.Target)
 	if from == to || !wasInMount {
 		return nil
 	}

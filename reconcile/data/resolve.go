@@ -13,7 +13,7 @@ import (
 // CoveringMount returns the innermost mount that contains a path, or nil.
 func CoveringMount(c *manifest.Container, target string) (found *manifest.Mount) {
 	for i := range c.Mounts {
-		if m := &c.Mounts[i]; isWithin(target, m.Target) && (found == nil || len(m.Target) > len(found.Target)) {
+		if m := &c.Mounts[i]; IsWithin(target, m.Target) && (found == nil || len(m.Target) > len(found.Target)) {
 			found = m
 		}
 	}

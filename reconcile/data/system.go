@@ -52,7 +52,7 @@ func StaysBehind(v *state.View, stack string, vol state.Volume) bool {
 			isStaying := name != stack && !other.Wanted.Removal() && !isRemovalHeld
 			return isStaying && writesTo(v.ServiceSpec(svc.Value.Target), e.Value)
 		}
-		if isWithin(e.Value.Name, vol.Name) && slices.ContainsFunc(ServicesUsing(v, e.Value), isOtherWriter) {
+		if IsWithin(e.Value.Name, vol.Name) && slices.ContainsFunc(ServicesUsing(v, e.Value), isOtherWriter) {
 			return true
 		}
 	}

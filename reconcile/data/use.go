@@ -123,7 +123,7 @@ func UsesVolume(stack string, spec *manifest.Service, vol state.Volume) bool {
 		for _, m := range spec.Containers[i].AllMounts() {
 			name := VolumeName(stack, "", 0, m)
 			isDirectory := m.Kind == manifest.MountData || m.Kind == manifest.MountContent && m.Seed
-			isNested := IsPathKind(vol.Kind) && isDirectory && (isWithin(name, vol.Name) || isWithin(vol.Name, name))
+			isNested := IsPathKind(vol.Kind) && isDirectory && (IsWithin(name, vol.Name) || IsWithin(vol.Name, name))
 			isSame := !IsPathKind(vol.Kind) && m.VolumeKind() == vol.Kind && name == vol.Name
 			if isNested || isSame {
 				return true

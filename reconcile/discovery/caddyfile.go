@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/plain"
 )
 
 // This file reads the hosts in a Caddyfile.
@@ -177,8 +178,8 @@ func (c caddyImports) substituteWord(word string, call directive) string {
 }
 
 func mayDefineSnippet(text string) bool {
-	for line := range strings.Lines(text) {
-		if strings.HasPrefix(strings.TrimLeft(line, " \t\ufeff&"), "(") {
+	for line := range strings.Lines(plain.Text(text)) {
+		if strings.HasPrefix(strings.TrimLeft(line, " \t&"), "(") {
 			return true
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/plain"
 )
 
 // This file parses the files of Caddy and nginx. It never fails: the hosts of a broken file are still requested, which
@@ -77,7 +78,7 @@ func (s syntax) parse(text string) []directive {
 	if s.expand != nil {
 		text = s.expand(text)
 	}
-	t := tokenizer{syntax: s, rest: strings.ReplaceAll(strings.TrimPrefix(text, "\ufeff"), "\r", "")}
+	t := tokenizer{syntax: s, rest: strings.ReplaceAll(plain.Text(text), "\r", "")}
 	return t.readBlock(0)
 }
 

@@ -8,9 +8,6 @@ import (
 
 // This file has the evidence about whether clients get answers.
 
-// ImageChecksFormat is the first log format in which a task can serve although the health check of its image fails.
-const ImageChecksFormat = 12
-
 // Sockets are the ports on which a running task accepts traffic, written like "80/tcp". The lists are sorted.
 type Sockets struct {
 	// Open has each port that a published port or route leads to and that is open, and some other TCP ports.

@@ -6,9 +6,6 @@ import (
 	"time"
 )
 
-// CopiesFormat is the first log format in which nodes take checkpoints and set data aside.
-const CopiesFormat = 10
-
 // Copies are written by the node that has them. A name starts with the copy's stack and a slash.
 const Copies Records[Copy] = "copy"
 

@@ -13,9 +13,6 @@ import (
 // This file finds the leased credentials of a task; see [manifest.LeaseMarker]. A log index identifies a state of all
 // credentials: a task that has those of one index lacks exactly the leases that were recorded later.
 
-// CredentialsFormat is the first log format whose nodes fill in leased credentials.
-const CredentialsFormat = 7
-
 // Credential is a lease that is not revoked yet. Its record never changes, so its version is when it was granted.
 type Credential struct {
 	Secret string `json:"secret"` // holds the [manifest.VariableSet]

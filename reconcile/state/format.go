@@ -26,63 +26,21 @@ const Format = 15
 // waits for them to be upgraded. Stored data of every format still opens.
 const OldestPeerFormat = 14
 
-// MachinesFormat is the first log format with stacks that are listed for a node, and whose nodes answer a [HostLook].
-const MachinesFormat = 11
-
-// The features that log format 7 added.
+// A node also runs under an older leader, so its worker and its status still ask for these formats. Each is the first
+// with what its comment names.
 const (
-	// CausesFormat is the first log format with [Reason.Cause] and the other cause codes.
-	CausesFormat = 7
-	// AnswersFormat is the first log format whose nodes report sockets, killed processes and failing routes.
-	AnswersFormat = 7
-)
-
-// The features that log format 5 added.
-const (
-	// RecordsFormat is the first log format with the records table.
-	RecordsFormat = 5
-	// BalancingFormat is the first log format with virtual IPs and the address cursor.
-	BalancingFormat = 5
-	// DataSafetyFormat is the first log format with [Report.Volumes] and the other data safety fields.
-	DataSafetyFormat = 5
-	// ReachabilityFormat is the first log format with [Node.Unreachable], and whose nodes answer overlay probes.
-	ReachabilityFormat = 5
-	// RestrictedFormat is the first log format in which every node enforces the restrictions of a worker.
-	RestrictedFormat = 5
-	// SecretSetAtFormat is the first log format with [Secret.SetAt].
-	SecretSetAtFormat = 5
-	// SensitiveFormat is the first log format in which a service has sensitive marks and log sinks.
-	SensitiveFormat = 5
-)
-
-// The features that log format 6 added.
-const (
-	// AffinityFormat is the first log format with affinity and anti-affinity between services.
-	AffinityFormat = 6
-	// VolumePluginFormat is the first log format whose nodes mount volumes through plugins.
-	VolumePluginFormat = 6
-	// PodFormat is the first log format with frontends, scratch volumes and the other features of Kubernetes pods.
-	PodFormat = 6
-	// ProgramFormat adds programs without an image, templates, dynamic ports and gangs.
-	ProgramFormat = 6
-	// ComposeKeysFormat is the first log format with blkio_config, IPv6, interface names, SELinux relabeling, uts,
-	// cgroup, umask and the restart policy of a joined service.
-	ComposeKeysFormat = 6
-	// HostSettingsFormat is the first log format whose nodes all know the UI host and the wildcard domains.
-	HostSettingsFormat = 6
-	// JoinedFormat is the first log format whose nodes read the requests to stop or restart a joined service.
-	JoinedFormat = 6
-	// RehearsalFormat is the first log format whose nodes can rehearse a restore, dump a host path, and
-	// restore the volumes of a lost node.
-	RehearsalFormat = 6
-	// ReportedSpecFormat is the first log format with [Report.Spec].
-	ReportedSpecFormat = 6
-	// RouteRulesFormat is the first log format with access rules, scaling to zero and the newer fields of a route.
-	RouteRulesFormat = 6
-	// StandbyFormat is the first log format with standby copies of volumes.
-	StandbyFormat = 6
-	// TeamsFormat is the first log format whose nodes all enforce the scopes of secrets, logins and SOPS keys.
-	TeamsFormat = 6
-	// StoresFormat adds values from secret stores, and the identity tokens of a container.
-	StoresFormat = 6
+	RecordsFormat        = 5  // the records table
+	DataSafetyFormat     = 5  // [Report.Volumes] and the other data safety fields
+	ReachabilityFormat   = 5  // [Node.Unreachable], and nodes that answer overlay probes
+	SecretSetAtFormat    = 5  // [Secret.SetAt]
+	ReportedSpecFormat   = 6  // [Report.Spec]
+	StandbyFormat        = 6  // standby copies of volumes
+	CausesFormat         = 7  // [Reason.Cause] and the other cause codes
+	AnswersFormat        = 7  // reports of sockets, killed processes and failing routes
+	WorkCopyVolumeFormat = 8  // written repository mounts as volumes
+	UnheardFormat        = 9  // [Node.Unheard]
+	CopiesFormat         = 10 // checkpoints, and data that is set aside
+	MachinesFormat       = 11 // stacks that are listed for a node, and nodes that answer a [HostLook]
+	LeaderlessFormat     = 12 // [Task.IsAuthorized] and [LocalStops]
+	PollingFormat        = 12 // [Stack.Sites], and reports of the certificates of sites
 )

@@ -17,9 +17,6 @@ const Holds Records[Hold] = "hold"
 // runs only when no hold covers it.
 func HoldName(stack, owner string) string { return stack + "/" + owner }
 
-// EjectFormat is the first log format with [Hold.IsEjected].
-const EjectFormat = 14
-
 // IsEjected reports whether Docker has taken over a stack. Starting any of its services ends that.
 func (v *View) IsEjected(stack string) bool {
 	for _, hold := range Holds.Below(v, stack+"/") {

@@ -2,9 +2,6 @@ package state
 
 import "github.com/gitopsd/gitopsd/reconcile/catalog"
 
-// LeaderlessFormat is the first log format with [Task.IsAuthorized] and [LocalStops].
-const LeaderlessFormat = 12
-
 // LocalStops are the services that root has stopped on their own node. Each node names its records by service key.
 const LocalStops Records[LocalStop] = "local-stop"
 

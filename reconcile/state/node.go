@@ -90,9 +90,6 @@ type Node struct {
 	Addresses []string `json:"addresses,omitempty" since:"11"`
 }
 
-// UnheardFormat is the first log format with [Node.Unheard].
-const UnheardFormat = 9
-
 // Joining reports whether the node has been admitted but has not registered yet.
 func (n Node) Joining() bool { return n.Port != "" && n.Incarnation == 0 }
 

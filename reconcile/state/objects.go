@@ -107,9 +107,6 @@ type Volume struct {
 	Unwritten bool `json:"unwritten,omitempty" since:"8"`
 }
 
-// WorkCopyVolumeFormat is the first log format in which written repository mounts are volumes.
-const WorkCopyVolumeFormat = 8
-
 // VolumeKey is the key of a volume: data on a node.
 func VolumeKey(node string, kind manifest.MountKind, name string) string {
 	return node + "/" + string(kind) + "/" + strings.TrimPrefix(name, "/")

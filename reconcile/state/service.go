@@ -118,9 +118,6 @@ type Service struct {
 	LastDownSeconds int `json:"lastDownSeconds,omitempty" since:"14"`
 }
 
-// ValuesFormat is the first log format with [Service.Review], [Service.FailedStable] and values that run canary steps.
-const ValuesFormat = 14
-
 // Review is the analysis of a service that has got new values without its steps. Its lists have the metrics of all steps.
 type Review struct {
 	Trigger Trigger `json:"trigger,omitzero"`

@@ -6,18 +6,6 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// SitesFormat is the first log format in which the agent requests sites.
-const SitesFormat = 10
-
-// PollingFormat is the first log format with [Stack.Sites], and whose nodes report the certificates of sites.
-const PollingFormat = 12
-
-// SiteCausesFormat is the first log format in which a [Site] says what may have caused its failure.
-const SiteCausesFormat = 13
-
-// SiteCallsFormat is the first log format with [Site.Calls].
-const SiteCallsFormat = 14
-
 // Sites are written by the leader. A name starts with the site's stack and a slash.
 const Sites Records[Site] = "site"
 

@@ -135,7 +135,7 @@ type Stack struct {
 	// AsRendered is set once a release of the stack was accepted without any shim for an earlier version of gitopsd.
 	// No shim applies to it from then on.
 	AsRendered bool `json:"asRendered,omitempty" since:"7"`
-	// SparesUnhealthy is set from the stack's first change in [ImageChecksFormat]. A health check that a single task
+	// SparesUnhealthy is set from the stack's first change in log format 12. A health check that a single task
 	// inherits from its image then restarts nothing. Earlier releases did not store restartUnhealthy: true.
 	SparesUnhealthy bool `json:"sparesUnhealthy,omitempty" since:"12"`
 	// ClusterIPs are the addresses of its Kubernetes Services.
@@ -184,9 +184,6 @@ type Undone struct {
 	// IsRetried is set once a later commit has begun the only automatic retry.
 	IsRetried bool `json:"retried,omitempty" since:"12"`
 }
-
-// LifetimesFormat is the first log format with the fields that [manifest.Stack.DropLifetimes] clears.
-const LifetimesFormat = 8
 
 // ClusterIP is the virtual IP of a name, such as that of a frontend, whichever services are behind it.
 type ClusterIP struct {

@@ -192,9 +192,6 @@ func (r Report) Ready() bool {
 	return r.Phase == PhaseRunning && r.Health == HealthHealthy || r.Phase == PhaseComplete
 }
 
-// JobRulesFormat is the first log format with [manifest.Service.Definition] and [manifest.Container.MustComplete].
-const JobRulesFormat = 9
-
 // Restarts counts the restarts of the task, and of those containers that failed and restarted alone.
 func (r Report) Restarts() int {
 	if r.Running() {

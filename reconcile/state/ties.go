@@ -2,9 +2,6 @@ package state
 
 import "time"
 
-// TiesFormat is the first log format with [Ties] and [Service.NamedVIPs].
-const TiesFormat = 9
-
 // Ties connect the deployment of a stack to those of other stacks, when a commit removes or moves something that
 // clients use. All lists are sorted.
 type Ties struct {

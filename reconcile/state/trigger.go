@@ -7,21 +7,15 @@ import (
 
 // This file describes the changes other than commits that start a deployment.
 
-// TriggersFormat is the first log format with [Outcome.Trigger].
-const TriggersFormat = 8
-
 // Trigger is the change that started a deployment. It is zero for a commit.
 type Trigger struct {
 	Kind  TriggerKind `json:"kind"`
 	Names string      `json:"names"` // sorted, and separated by a comma and a space
-	// Digests has TAG@DIGEST for up to 20 moved tags, in the form of Names. It is empty before [DigestsFormat].
+	// Digests has TAG@DIGEST for up to 20 moved tags, in the form of Names. It is empty before log format 13.
 	Digests string `json:"digests,omitempty" since:"13"`
 	// IsCanary is set if moved tags go through canary and blue-green steps.
 	IsCanary bool `json:"canary,omitempty" since:"13"`
 }
-
-// DigestsFormat is the first log format in which a refresh is a release, with the digests in its specs.
-const DigestsFormat = 13
 
 // TriggerKind is the kind of thing that changed.
 type TriggerKind string

@@ -1,6 +1,7 @@
 package compose
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -12,8 +13,10 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
+	"github.com/gitopsd/gitopsd/sync/internal/envfile"
 	"github.com/gitopsd/gitopsd/sync/internal/settings"
 	"github.com/gitopsd/gitopsd/sync/internal/sops"
+	"github.com/gitopsd/gitopsd/sync/plain"
 	"github.com/gitopsd/gitopsd/sync/render"
 )
 
@@ -84,6 +87,9 @@ func (e *Editor) setInEnvFile(stack, name string, replace func(string) (string, 
 	}
 	for _, file := range slices.Backward(e.Bundle.Automation.EnvFiles[stack]) {
 		original, err := fs.ReadFile(e.Tree, file) // rendering has limited its size
+		if !bytes.HasSuffix(original, plain.Text(original)) && envfile.LineOf(original, name) > 0 {
+			return false, fmt.Errorf("%s: a file in UTF-16 cannot be edited; save it as UTF-8", file)
+		}
 		start, end, exists := last(original)
 		if err != nil || !exists || start == end {
 			continue

@@ -4,9 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
-	"net/http"
 	"os"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -51,9 +49,6 @@ func (c *watchedConn) stallError() error {
 	return fail(TimedOut, "the server sent no data for "+c.timeout.String(), "check the server and the network")
 }
 
-// maxRetryAfter caps the pause that a server can request.
-const maxRetryAfter = time.Hour
-
 // holds maps a Spec.pollKey to the hold that its server requested with Retry-After. It is shared by the process,
 // because polls, webhooks, fetches and tests all count against the same rate limit.
 var holds sync.Map
@@ -72,20 +67,4 @@ func heldBy(key string) error {
 	}
 	holds.CompareAndDelete(key, h)
 	return nil
-}
-
-// retryAfter parses the Retry-After header: seconds, or a date by the server's clock. Without one it returns zero.
-func retryAfter(h http.Header) time.Duration {
-	if seconds, err := strconv.ParseUint(h.Get("Retry-After"), 10, 32); err == nil {
-		return min(time.Duration(seconds)*time.Second, maxRetryAfter)
-	}
-	at, err := http.ParseTime(h.Get("Retry-After"))
-	if err != nil {
-		return 0
-	}
-	now, err := http.ParseTime(h.Get("Date"))
-	if err != nil {
-		now = time.Now()
-	}
-	return min(at.Sub(now), maxRetryAfter)
 }

@@ -16,6 +16,8 @@ import (
 	"slices"
 	"strconv"
 	"time"
+
+	"github.com/gitopsd/gitopsd/sync/plain"
 )
 
 const (
@@ -87,10 +89,10 @@ func (c *Checkout) readPointer(name string, room int64) (lfsPointer, error) {
 	switch limits := c.store.limits; {
 	case size > limits.File:
 		return lfsPointer{}, fail(TooLarge,
-			fmt.Sprintf("it is %s and the limit is %s", sizeText(size), sizeText(limits.File)),
+			fmt.Sprintf("it is %s and the limit is %s", plain.Size(size), plain.Size(limits.File)),
 			"raise --max-file-size, or use a volume or an image")
 	case size > room:
-		return lfsPointer{}, fail(TooLarge, "the LFS objects exceed "+sizeText(limits.Tree)+" together", hintTooLarge)
+		return lfsPointer{}, fail(TooLarge, "the LFS objects exceed "+plain.Size(limits.Tree)+" together", hintTooLarge)
 	}
 	return lfsPointer{string(m[1]), size}, nil
 }

@@ -14,6 +14,8 @@ import (
 
 	"github.com/go-git/go-git/v5/plumbing"
 	"github.com/go-git/go-git/v5/plumbing/object"
+
+	"github.com/gitopsd/gitopsd/sync/plain"
 )
 
 const (
@@ -45,7 +47,7 @@ func readObject(objects *objectStore, kind plumbing.ObjectType, id plumbing.Hash
 		return nil, objectError(id, err)
 	}
 	if o.size > max {
-		return nil, fail(TooLarge, fmt.Sprintf("the %s %s is larger than %s", kind, id, sizeText(max)), "")
+		return nil, fail(TooLarge, fmt.Sprintf("the %s %s is larger than %s", kind, id, plain.Size(max)), "")
 	}
 	r, err := o.open()
 	if err != nil {

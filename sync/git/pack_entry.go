@@ -13,6 +13,8 @@ import (
 	"math"
 
 	"github.com/go-git/go-git/v5/plumbing"
+
+	"github.com/gitopsd/gitopsd/sync/plain"
 )
 
 // packedObject is the header of one entry of a pack.
@@ -142,7 +144,7 @@ func checkSize(size, limit int64) error {
 	if size <= limit {
 		return nil
 	}
-	return fail(TooLarge, "the repository has an object of "+sizeText(size)+"; the limit is "+sizeText(limit), hintTooLarge)
+	return fail(TooLarge, "the repository has an object of "+plain.Size(size)+"; the limit is "+plain.Size(limit), hintTooLarge)
 }
 
 // unexpected turns io.EOF into io.ErrUnexpectedEOF.

@@ -17,6 +17,8 @@ import (
 
 	"github.com/go-git/go-git/v5/plumbing"
 	"github.com/go-git/go-git/v5/plumbing/format/idxfile"
+
+	"github.com/gitopsd/gitopsd/sync/plain"
 )
 
 // packIndexer computes the IDs of a pack's objects. Unlike go-git's parser, it holds no large object in memory.
@@ -92,7 +94,7 @@ func (x *packIndexer) scan(limits Limits) error {
 			return err
 		}
 		if left -= size; left < 0 {
-			return fail(TooLarge, "the pack is larger than "+sizeText(4*limits.Pack)+" when unpacked", hintTooLarge)
+			return fail(TooLarge, "the pack is larger than "+plain.Size(4*limits.Pack)+" when unpacked", hintTooLarge)
 		}
 		hasher := plumbing.NewHasher(o.kind, o.stored)
 		n, err := io.Copy(hasher, io.LimitReader(x.reader.inflated, o.stored+1))

@@ -10,6 +10,8 @@ import (
 
 	"github.com/Masterminds/semver/v3"
 	"github.com/go-git/go-git/v5/plumbing"
+
+	"github.com/gitopsd/gitopsd/sync/plain"
 )
 
 // remote is one session with a repository: a list of refs, then at most one fetch.
@@ -227,21 +229,8 @@ func limitReader(ctx context.Context, r io.Reader, limit int64, what, hint strin
 		}
 		n, err := limited.Read(p)
 		if limited.N == 0 {
-			return 0, fail(TooLarge, what+" is larger than "+sizeText(limit), hint)
+			return 0, fail(TooLarge, what+" is larger than "+plain.Size(limit), hint)
 		}
 		return n, err
 	})
-}
-
-// sizeText formats a size in binary units, rounded down.
-func sizeText(n int64) string {
-	switch {
-	case n >= 1<<30 && n%(1<<30) == 0:
-		return fmt.Sprintf("%d GiB", n>>30)
-	case n >= 1<<20:
-		return fmt.Sprintf("%d MiB", n>>20)
-	case n >= 1<<10:
-		return fmt.Sprintf("%d KiB", n>>10)
-	}
-	return fmt.Sprintf("%d bytes", n)
 }

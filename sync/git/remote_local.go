@@ -14,6 +14,8 @@ import (
 	"strings"
 
 	"github.com/go-git/go-git/v5/plumbing"
+
+	"github.com/gitopsd/gitopsd/sync/plain"
 )
 
 // localRemote reads a repository on this machine. A less privileged user may own it, so nothing outside its directory
@@ -104,7 +106,7 @@ func (r *localRemote) readFile(name string, max int64) ([]byte, error) {
 	}
 	defer f.Close()
 	if st, err := f.Stat(); err != nil || !st.Mode().IsRegular() || st.Size() > max {
-		return nil, fail(Corrupt, printable(name, 100)+" is not a file of at most "+sizeText(max), hintFsck)
+		return nil, fail(Corrupt, printable(name, 100)+" is not a file of at most "+plain.Size(max), hintFsck)
 	}
 	return io.ReadAll(io.LimitReader(f, max))
 }

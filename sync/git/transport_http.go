@@ -14,6 +14,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"time"
+
+	"github.com/gitopsd/gitopsd/sync/plain/retryafter"
 )
 
 // httpTransport sends the HTTP requests of Git and Git LFS, with the source's credentials, CA and deadlines.
@@ -142,7 +144,7 @@ func (r *httpTransport) send(req *http.Request) (*http.Response, error) {
 	if isAnonymousDownload && res.StatusCode == http.StatusUnauthorized { // the same session has listed the refs
 		failure = fail(Unreachable, "the server refuses anonymous downloads for now (status 401)", hintAnonymous)
 	}
-	if wait := retryAfter(res.Header); wait > 0 {
+	if wait, _ := retryafter.Parse(res.Header, time.Now()); wait > 0 {
 		until := time.Now().Add(wait)
 		failure = fail(Unreachable, fmt.Sprintf("the server is rate limiting requests or unavailable until %s (status %d)",
 			until.UTC().Format(time.RFC3339), res.StatusCode), "poll less often, or use a webhook")

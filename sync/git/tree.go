@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/go-git/go-git/v5/plumbing"
+
+	"github.com/gitopsd/gitopsd/sync/plain"
 )
 
 // entry is one file, directory or link of a commit.
@@ -195,7 +197,7 @@ func (t *treeLister) listEntry(e treeEntry, full string, depth int) error {
 		out.Absent = true
 		t.out.addProblem(full, ProblemTooLarge,
 			fmt.Sprintf("the file is %s and the limit is %s; raise --max-file-size, or use a volume or an image",
-				sizeText(size), sizeText(t.limits.File)))
+				plain.Size(size), plain.Size(t.limits.File)))
 	} else if err := t.addSize(full, size); err != nil {
 		return err
 	}
@@ -219,7 +221,7 @@ func (t *treeLister) fileSize(id plumbing.Hash, full string) (int64, error) {
 // addSize adds the size of a file that will be written.
 func (t *treeLister) addSize(p string, size int64) error {
 	if t.total += size; t.total > t.limits.Tree {
-		return failPath(TooLarge, p, "the files of the commit are larger than "+sizeText(t.limits.Tree)+" together",
+		return failPath(TooLarge, p, "the files of the commit are larger than "+plain.Size(t.limits.Tree)+" together",
 			hintTooLarge)
 	}
 	return nil

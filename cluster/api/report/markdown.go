@@ -9,6 +9,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
+	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -66,7 +67,7 @@ func Truncate(comment string, limit int) string {
 		kept += closed
 	}
 	return kept + fmt.Sprintf("\n**Truncated**: %s omitted. Run `gitopsctl plan` for the full plan.\n",
-		Plural(strings.Count(left, "\n"), "line"))
+		state.Count(strings.Count(left, "\n"), "line"))
 }
 
 func markdownSections(w io.Writer, p api.Preview) {
@@ -145,7 +146,7 @@ func markdownSections(w io.Writer, p api.Preview) {
 	if len(p.Hardening) > 0 && len(p.Steps) <= maxSteps {
 		fmt.Fprintf(w, "\n<details><summary>%s applied by default</summary>\n\n"+
 			"| Service | Setting | Value | Override with |\n|---|---|---|---|\n",
-			Plural(len(p.Hardening), "restriction"))
+			state.Count(len(p.Hardening), "restriction"))
 		for _, h := range p.Hardening {
 			setting := strings.TrimPrefix(h.Path, h.Service+".")
 			if slices.Contains(p.Compose, h.Stack) {

@@ -19,7 +19,7 @@ func notesOf(p api.Preview) (notes []string) {
 	notes = append(notes, p.Checkpoints...)
 	notes = append(notes, p.Machines...)
 	if len(p.Known) > 0 {
-		notes = append(notes, Plural(len(p.Known), "earlier message")+" about unchanged stacks: see `gitopsctl plan -o wide`.")
+		notes = append(notes, state.Count(len(p.Known), "earlier message")+" about unchanged stacks: see `gitopsctl plan -o wide`.")
 	}
 	return notes
 }

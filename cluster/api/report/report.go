@@ -53,14 +53,6 @@ func clean(s string) string {
 	return b.String()
 }
 
-// Plural formats a count with its noun: 1 task, 2 tasks.
-func Plural(n int, one string) string {
-	if n == 1 {
-		return "1 " + one
-	}
-	return fmt.Sprintf("%d %ss", n, one)
-}
-
 // Wrap breaks lines that are longer than width between words.
 func Wrap(text string, width int) string {
 	var out []string

@@ -13,6 +13,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
+	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -355,7 +356,7 @@ func counts(p api.Preview) string {
 	case p.Empty():
 		return "Nothing changes."
 	default: // actions of a newer daemon
-		return Plural(len(p.Steps), "step") + "."
+		return state.Count(len(p.Steps), "step") + "."
 	}
 	if slices.ContainsFunc(p.Unknowns(), isAwaited) {
 		return strings.Join(parts, ", ") + "." + AwaitedImageNote

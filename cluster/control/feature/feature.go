@@ -6,6 +6,7 @@
 package feature
 
 import (
+	"context"
 	"log/slog"
 
 	"github.com/gitopsd/gitopsd/cluster/api"

@@ -13,6 +13,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
+	"github.com/gitopsd/gitopsd/sync/plain"
 )
 
 // This file compares what the snapshots of a volume contain with what the volume and its policy are now.
@@ -66,7 +67,7 @@ func (c *coverage) doubtContent(stack string, part Part, vol state.Volume, now t
 	saved := e.Value.Saved
 	if saved.Filled.ID != "" && !saved.Emptied.IsZero() && now.Sub(saved.Emptied) < emptiedTime {
 		why := state.Reason{ID: catalog.BackupSuspect, Message: fmt.Sprintf("%s had %s, and was empty at its last backup",
-			vol.Name, formatSize(saved.Filled.Bytes))}
+			vol.Name, plain.Size(saved.Filled.Bytes))}
 		return why.Advise("if that is a loss, run `gitopsctl volume restore %s %.8s`", manifest.ShellWord(Key(vol)), saved.Filled.ID)
 	}
 	if len(saved.Gaps) == 0 {

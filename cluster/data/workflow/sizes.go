@@ -9,6 +9,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
+	"github.com/gitopsd/gitopsd/sync/plain"
 )
 
 // This file keeps what the nodes have measured before backups, and leaves out what is too large.
@@ -157,7 +158,7 @@ func applySizes(v *state.View, op *Operation) (item state.Item) {
 // empty reason if there is nothing.
 func (c *coverage) explainGap(stack string, part Part, vol state.Volume, size sizeRecord) (problem, fix string) {
 	if c.isTooLarge(stack, part, vol, size) {
-		problem = fmt.Sprintf("it has %s, more than %s", formatSize(size.Bytes), formatSize(int64(part.Policy.MaxSize)))
+		problem = fmt.Sprintf("it has %s, more than %s", plain.Size(size.Bytes), plain.Size(int64(part.Policy.MaxSize)))
 		if size.Partial {
 			problem = strings.Replace(problem, "has", "has at least", 1)
 		}
@@ -178,16 +179,6 @@ func (c *coverage) explainGap(stack string, part Part, vol state.Volume, size si
 			"give that a mount of its own in " + part.Service + ", or exclude it"
 	}
 	return "", ""
-}
-
-func formatSize(bytes int64) string {
-	value := float64(bytes) / 1024
-	units := []string{"KiB", "MiB", "GiB", "TiB"}
-	for value >= 1024 && len(units) > 1 {
-		value /= 1024
-		units = units[1:]
-	}
-	return strings.TrimSuffix(fmt.Sprintf("%.1f", value), ".0") + units[0]
 }
 
 // leftOutNotices reports each such gap of a service.

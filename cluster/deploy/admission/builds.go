@@ -79,11 +79,11 @@ func isPulled(v *state.View, b manifest.Buildable) bool {
 	return false
 }
 
-// canBuild reports whether this server has BuildKit, and all nodes can read a fallback build.
+// canBuild reports whether this server has BuildKit.
 func (rv *Reviewer) canBuild() bool {
 	_, daemonErr := exec.LookPath("buildkitd")
 	_, clientErr := exec.LookPath("buildctl")
-	return daemonErr == nil && clientErr == nil && rv.View().Readable(rv.cfg.ID) >= state.CausesFormat
+	return daemonErr == nil && clientErr == nil
 }
 
 func withUnbuiltWarnings(b *manifest.Bundle, images []manifest.Buildable) *manifest.Bundle {

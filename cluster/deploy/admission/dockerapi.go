@@ -39,7 +39,7 @@ func (in *revision) replaceStack(i int, spec manifest.Stack) {
 // publishDockerGrants keeps [DockerGrants] equal to the active policy.
 func (p *Pipeline) publishDockerGrants(ctx context.Context) error {
 	v, engine := p.View(), p.engine.Load()
-	if engine == nil || v.Format < state.RecordsFormat {
+	if engine == nil {
 		return nil
 	}
 	grants := engine.DockerGrants()
@@ -59,7 +59,7 @@ func (p *Pipeline) publishExposedPorts(ctx context.Context, b *manifest.Bundle) 
 		}
 	}
 	source, _ := v.Sources.Get(b.Source)
-	if v.Format >= state.RecordsFormat && source.Value.Accepted == b.Revision && b.UsesDockerAPI() {
+	if source.Value.Accepted == b.Revision && b.UsesDockerAPI() {
 		for i := range b.Stacks {
 			items = append(items, exposedPortChanges(v, b.Source, &b.Stacks[i])...)
 		}

@@ -20,7 +20,7 @@ func init() { state.Declare(Grants) }
 // publishGrants keeps [Grants] equal to the active policy.
 func (p *Pipeline) publishGrants(ctx context.Context) error {
 	v, engine := p.View(), p.engine.Load()
-	if engine == nil || v.Format < state.CausesFormat {
+	if engine == nil {
 		return nil
 	}
 	if engine != p.grantsOf {

@@ -14,13 +14,10 @@ const NodeRules state.Records[policy.NodeRules] = "node-rules"
 
 func init() { state.Declare(NodeRules) }
 
-// NodeRulesFormat is the first log format whose nodes enforce [NodeRules].
-const NodeRulesFormat = 6
-
 // publishNodeRules keeps [NodeRules] equal to the active policy.
 func (p *Pipeline) publishNodeRules(ctx context.Context) error {
 	v, engine := p.View(), p.engine.Load()
-	if engine == nil || v.Format < state.RecordsFormat {
+	if engine == nil {
 		return nil
 	}
 	rules := engine.NodeRules()

@@ -85,12 +85,8 @@ func (rv *Reviewer) compilePolicy(ctx context.Context, s state.Source, loaded *L
 // compile returns the engine of a policy, or nil if it cannot be evaluated, and why it may not come into force.
 func (rv *Reviewer) compile(ctx context.Context, src policy.Source) (*policy.Engine, error) {
 	engine, err := rv.cfg.Policy.With(ctx, src)
-	switch {
-	case err != nil:
+	if err != nil {
 		return nil, err
-	case !src.Node.IsZero() && rv.View().Readable(rv.cfg.ID) < NodeRulesFormat:
-		return nil, fmt.Errorf("some nodes would ignore %s and %s; upgrade gitopsd on all nodes, then commit again",
-			policy.ImagesFile, policy.RuntimeFile)
 	}
 	return engine, errors.Join(engine.Unused(), checkSourceNames(rv.View(), &src))
 }

@@ -8,7 +8,6 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile/accept"
-	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/team"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -119,9 +118,6 @@ func (rv *Reviewer) evaluateWith(
 	}
 	r := accept.Review{Deny: !verdict.Allowed(), Policy: verdict.PolicyHash, Until: verdict.Until}
 	for _, f := range verdict.Findings {
-		if rv.View().Format < state.CausesFormat { // findings are stored
-			f.HostPath = ""
-		}
 		r.Findings = append(r.Findings, f.Problem())
 	}
 	if err != nil {

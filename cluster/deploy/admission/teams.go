@@ -90,7 +90,7 @@ func (rv *Reviewer) reviewTeam(v *state.View, input accept.Intake, in *revision)
 // publishTeams keeps [team.Published] equal to the active policy.
 func (p *Pipeline) publishTeams(ctx context.Context) error {
 	v, engine := p.View(), p.engine.Load()
-	if engine == nil || engine == p.teamsOf || v.Format < state.RecordsFormat {
+	if engine == nil || engine == p.teamsOf {
 		return nil
 	}
 	var items []state.Item

@@ -22,9 +22,9 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/internal/outbound"
-	"github.com/gitopsd/gitopsd/cluster/internal/retryafter"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/sync/manifest"
+	"github.com/gitopsd/gitopsd/sync/plain/retryafter"
 )
 
 // maxAnswer bounds what is read of an answer, in bytes.

@@ -2,17 +2,15 @@ package forge
 
 import (
 	"context"
-	"crypto"
 	"crypto/rsa"
-	"crypto/sha256"
-	"encoding/base64"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
 	"sync"
 	"time"
 
+	"github.com/go-jose/go-jose/v4"
+	"github.com/go-jose/go-jose/v4/jwt"
 	"golang.org/x/crypto/ssh"
 )
 
@@ -40,14 +38,15 @@ func newApp(id, pem, repo string) (*app, error) {
 
 // call sends a request as the App itself.
 func (a *app) call(ctx context.Context, t *transport, method, path string, out any) error {
+	signer, err := jose.NewSigner(jose.SigningKey{Algorithm: jose.RS256, Key: a.key}, new(jose.SignerOptions).WithType("JWT"))
+	if err != nil {
+		return err
+	}
 	// GitHub accepts up to ten minutes. The margins allow for clock skew.
-	now, encode := time.Now().Unix(), base64.RawURLEncoding.EncodeToString
-	claims, _ := json.Marshal(map[string]any{"iss": a.id, "iat": now - 60, "exp": now + 8*60})
-	jwt := encode([]byte(`{"alg":"RS256","typ":"JWT"}`)) + "." + encode(claims)
-	sum := sha256.Sum256([]byte(jwt))
-	signature, err := rsa.SignPKCS1v15(nil, a.key, crypto.SHA256, sum[:])
+	now := time.Now().Unix()
+	token, err := jwt.Signed(signer).Claims(map[string]any{"iss": a.id, "iat": now - 60, "exp": now + 8*60}).Serialize()
 	if err == nil {
-		_, err = t.send(ctx, jwt+"."+encode(signature), method, path, nil, out)
+		_, err = t.send(ctx, token, method, path, nil, out)
 	}
 	return err
 }

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
+	"github.com/gitopsd/gitopsd/sync/plain/ctxtime"
 )
 
 // gitea covers Gitea and Forgejo, whose API mostly follows GitHub's.

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
+	"github.com/gitopsd/gitopsd/sync/plain/ctxtime"
 )
 
 // writeInterval is the pause that GitHub asks for between two writes. It allows 80 a minute.

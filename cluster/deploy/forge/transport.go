@@ -20,7 +20,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api/report"
 	"github.com/gitopsd/gitopsd/cluster/internal/outbound"
-	"github.com/gitopsd/gitopsd/cluster/internal/retryafter"
+	"github.com/gitopsd/gitopsd/sync/plain/retryafter"
 )
 
 const (

@@ -15,3 +15,17 @@ func Marked(text string, limit int) string {
 	}
 	return Bytes(text, limit)
 }
+
+// FirstLine is like [Bytes] for the first line of a text, such as a cause that comes from a restricted worker.
+func FirstLine(text string, limit int) string {
+	line, _, _ := strings.Cut(text, "\n")
+	return Bytes(line, limit)
+}
+
+// Fitted is like [Marked], but the ellipsis counts toward the limit.
+func Fitted(text string, limit int) string {
+	if len(text) > limit {
+		limit -= len("…")
+	}
+	return Marked(text, limit)
+}

@@ -12,8 +12,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/plain/ctxtime"
 )
 
 // Sweep is the interval of housekeeping, and of work that an event wakes.

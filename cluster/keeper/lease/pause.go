@@ -12,7 +12,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
+	"github.com/gitopsd/gitopsd/sync/plain/ctxtime"
 )
 
 // This file pauses containers for a bounded time. A pause is in the table before it begins, so that the keeper ends it

@@ -21,7 +21,7 @@ import (
 	"net/netip"
 	"time"
 
-	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
+	"github.com/gitopsd/gitopsd/sync/plain/ctxtime"
 )
 
 // Plan says what to send after the agent has died.

@@ -14,10 +14,6 @@ import (
 
 // NewToken prepares a single-use join token and returns its secret form, which is stored nowhere.
 func (l *Leader) NewToken(op api.Operation) (Change, api.Word, error) {
-	if op.Restricted && l.View().Format < state.RestrictedFormat {
-		return Change{}, "", api.Conflictf("restricted workers need a newer gitopsd on every node; " +
-			"upgrade all nodes first (see `gitopsctl node ls`)")
-	}
 	ca, err := l.CA(l.View())
 	if err != nil {
 		return Change{}, "", err

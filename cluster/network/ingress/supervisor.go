@@ -18,7 +18,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
+	"github.com/gitopsd/gitopsd/sync/plain/ctxtime"
 )
 
 // ProgramName is the file name of the proxy.

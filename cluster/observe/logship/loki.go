@@ -17,10 +17,10 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/internal/outbound"
-	"github.com/gitopsd/gitopsd/cluster/internal/retryafter"
 	"github.com/gitopsd/gitopsd/cluster/keeper/tasklog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
+	"github.com/gitopsd/gitopsd/sync/plain/retryafter"
 )
 
 const maxResponseBytes = 64 << 10

@@ -9,8 +9,8 @@ import (
 	"net"
 	"time"
 
-	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
 	"github.com/gitopsd/gitopsd/cluster/keeper/tasklog"
+	"github.com/gitopsd/gitopsd/sync/plain/ctxtime"
 )
 
 // socketSession writes messages to a receiver that sends no acknowledgments.

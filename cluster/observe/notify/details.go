@@ -9,6 +9,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/api/report"
+	"github.com/gitopsd/gitopsd/cluster/internal/clip"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -106,7 +107,7 @@ func toLine(text string, limit int) string {
 	isBreak := func(r rune) bool {
 		return unicode.IsSpace(r) || unicode.IsControl(r) || unicode.Is(unicode.Bidi_Control, r)
 	}
-	return truncate(manifest.MaskText(strings.Join(strings.FieldsFunc(text, isBreak), " ")), limit)
+	return clip.Fitted(manifest.MaskText(strings.Join(strings.FieldsFunc(text, isBreak), " ")), limit)
 }
 
 // limitLink omits a link that is too long, or could end the markup around it.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/internal/clip"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -17,10 +18,9 @@ const (
 	// passInterval bounds the cost of observing, and matches the rate limit of Slack's webhooks.
 	passInterval = time.Second
 	// idleInterval finds notices that appear without a log entry, such as an overdue backup.
-	idleInterval  = time.Minute
-	maxBackoff    = 5 * time.Minute
-	maxRetryAfter = time.Hour
-	actor         = "leader"
+	idleInterval = time.Minute
+	maxBackoff   = 5 * time.Minute
+	actor        = "leader"
 	// maxRefusals is how often a message is sent that only some services of an Apprise server may get.
 	maxRefusals = 3
 )
@@ -199,7 +199,7 @@ func (d *dispatcher) finishDelivery(ctx context.Context, r result) error {
 	last, _ := deliveries.Get(v, name)
 	next := delivery{LastSent: last.Value.LastSent}
 	if r.err != nil {
-		next.Error = truncate(r.err.Error(), maxText)
+		next.Error = clip.Fitted(r.err.Error(), maxText)
 	}
 	if _, isPartial := errors.AsType[*rejectedError](r.err); isPartial || r.err == nil {
 		next.LastSent = now.Wall.UTC()
@@ -232,7 +232,7 @@ func (s *sender) finish(r result) (isDone bool) {
 	s.backoff = min(max(2*s.backoff, passInterval), maxBackoff)
 	delay := s.backoff
 	if refused, ok := errors.AsType[*statusError](r.err); ok {
-		delay = max(delay, min(refused.retryAfter, maxRetryAfter))
+		delay = max(delay, refused.retryAfter)
 	}
 	s.retryAt = time.Now().Add(delay)
 	return false

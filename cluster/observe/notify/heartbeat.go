@@ -7,6 +7,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/internal/clip"
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -34,7 +35,7 @@ func runHeartbeats(ctx context.Context, s control.State, call func(context.Conte
 			case err == nil && isReported:
 				items = append(items, state.Item{deliveries.Set(name, delivery{})})
 			case err != nil && !isReported && missed[name] > maxMissedBeats:
-				items = append(items, state.Item{deliveries.Set(name, delivery{Error: truncate(err.Error(), maxText)})})
+				items = append(items, state.Item{deliveries.Set(name, delivery{Error: clip.Fitted(err.Error(), maxText)})})
 			}
 		}
 		_ = control.ProposeAll(ctx, s, actor, items) // the next round repeats them

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/internal/clip"
 )
 
 const (
@@ -80,7 +81,7 @@ func (m message) chatLinks() (markup string) {
 	return markup
 }
 
-func (m message) origin() string { return strings.TrimSpace("gitopsd " + truncate(m.Cluster, 64)) }
+func (m message) origin() string { return strings.TrimSpace("gitopsd " + clip.Fitted(m.Cluster, 64)) }
 
 // mostSevere prefers a complete outage to other errors.
 func (m message) mostSevere() notification {

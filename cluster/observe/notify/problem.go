@@ -7,6 +7,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/api/report"
+	"github.com/gitopsd/gitopsd/cluster/internal/clip"
 	"github.com/gitopsd/gitopsd/cluster/observe/alerting"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -134,7 +135,7 @@ func problemOf(v *state.View, c api.Concern) (subject string, p problem) {
 		switch {
 		case c.Reason == api.ReasonSiteUnproven: // the title names no site
 			p.Title = c.Subject + ": " + c.Cause
-			p.Recovery = resolvedPrefix + truncate(c.Cause, maxTitle*3/4)
+			p.Recovery = resolvedPrefix + clip.Fitted(c.Cause, maxTitle*3/4)
 		case row.Kind == kindBackup:
 			p.Kind, p.Severity = kindBackup, api.NotifySeverityError
 		case row.Repeats: // other messages vary with time
@@ -195,8 +196,8 @@ func isStalled(s state.Stack) bool {
 
 // detailsOf returns the lines below the title of a concern.
 func detailsOf(c api.Concern) string {
-	c.Cause = truncate(c.Cause, max(maxText/4, maxText/2-len(c.Update)-len(c.Now))) // leaves room for the next step
-	c.Commit = ""                                                                   // the notification has it
+	c.Cause = clip.Fitted(c.Cause, max(maxText/4, maxText/2-len(c.Update)-len(c.Now))) // leaves room for the next step
+	c.Commit = ""                                                                      // the notification has it
 	var lines []string
 	for _, d := range report.Details(c) {
 		lines = append(lines, d.Label+": "+d.Text)

@@ -21,6 +21,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/internal/outbound"
 	"github.com/gitopsd/gitopsd/sync/manifest"
+	"github.com/gitopsd/gitopsd/sync/plain/retryafter"
 )
 
 const sendTimeout = 15 * time.Second
@@ -129,7 +130,8 @@ func checkResponse(destinationType string, resp *http.Response) error {
 	case destinationType == api.NotifyApprise && resp.StatusCode == http.StatusFailedDependency:
 		return errSomeServices
 	case resp.StatusCode >= http.StatusMultipleChoices:
-		return &statusError{resp.StatusCode, parseRetryAfter(resp.Header.Get("Retry-After"))}
+		wait, _ := retryafter.Parse(resp.Header, time.Now())
+		return &statusError{resp.StatusCode, wait}
 	case destinationType == api.NotifyApprise && resp.StatusCode == http.StatusNoContent:
 		return errors.New("the server has no configuration for this key; check the end of the URL")
 	case destinationType == api.NotifyHeartbeat:
@@ -151,14 +153,6 @@ func describeTelegramRefusal(body io.Reader) error {
 }
 
 var telegramDetail = regexp.MustCompile(`"description": ?"([A-Za-z :_]+)"|"migrate_to_chat_id": ?(-\d+)`)
-
-func parseRetryAfter(value string) time.Duration {
-	if date, err := http.ParseTime(value); err == nil {
-		return time.Until(date)
-	}
-	delay, _ := time.ParseDuration(value + "s") // zero if it is missing or invalid
-	return delay
-}
 
 func encode(to api.NotifySpec, m message) (http.Header, []byte) {
 	header := newHeader()

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/internal/clip"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -69,8 +70,8 @@ func (n notification) isRequested() bool {
 }
 
 func (n notification) sanitized() notification {
-	n.Title = truncate(n.Title, maxTitle)
-	n.Message = truncate(manifest.MaskText(strings.TrimSpace(n.Message)), maxText)
+	n.Title = clip.Fitted(n.Title, maxTitle)
+	n.Message = clip.Fitted(manifest.MaskText(strings.TrimSpace(n.Message)), maxText)
 	return n
 }
 
@@ -169,13 +170,4 @@ func formatSpan(d time.Duration) string {
 func shortHash(text string) string {
 	sum := sha256.Sum256([]byte(text))
 	return hex.EncodeToString(sum[:12])
-}
-
-// truncate returns valid UTF-8 of at most limit bytes.
-func truncate(text string, limit int) string {
-	const ellipsis = "…"
-	if len(text) > limit {
-		text = text[:limit-len(ellipsis)] + ellipsis
-	}
-	return strings.ToValidUTF8(text, "")
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/cluster/disk/volumedirs"
+	"github.com/gitopsd/gitopsd/cluster/internal/clip"
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/nodes"
@@ -137,7 +138,7 @@ func (c *checker) runChecks(ctx context.Context) map[string]state.Entry[state.Re
 		failing[name] = since
 		_, isStored := nodes.NodeFaults.OnNode(c.node).Get(c.View(), name) // before a restart of the agent
 		if k.isCertain || isStored || now.Sub(since) >= grace {
-			faults[name] = state.Entry[state.Reason]{At: since, Value: state.Reason{ID: k.reason, Message: clip(err.Error())}}
+			faults[name] = state.Entry[state.Reason]{At: since, Value: state.Reason{ID: k.reason, Message: clip.FirstLine(err.Error(), maxCause)}}
 		}
 	}
 	for _, k := range c.checks {
@@ -198,7 +199,7 @@ func (c *checker) notices(v *state.View) (notices []api.Notice) {
 			}
 			k := c.checks[at]
 			fault := faults[name]
-			message := fmt.Sprintf("node %s %s: %s", node.Value.Name, k.problem, clip(fault.Value.Message))
+			message := fmt.Sprintf("node %s %s: %s", node.Value.Name, k.problem, clip.FirstLine(fault.Value.Message, maxCause))
 			notices = append(notices, api.Notice{
 				Reason: state.Reason{ID: k.reason, Message: message},
 				Node:   node.Value.Name, Severity: k.severity, Action: k.action, Since: fault.At, Occurrence: disk,
@@ -216,10 +217,4 @@ func storedFaults(v *state.View, node string) map[string]state.Entry[state.Reaso
 		faults[name] = fault
 	}
 	return faults
-}
-
-// clip returns the first line of a cause, which may come from a restricted worker.
-func clip(cause string) string {
-	line, _, _ := strings.Cut(cause, "\n")
-	return fmt.Sprintf("%.*s", maxCause, strings.ToValidUTF8(line, ""))
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/containerd/containerd/v2/core/remotes"
 	"github.com/containerd/errdefs"
 	"github.com/distribution/reference"
+	lru "github.com/hashicorp/golang-lru/v2"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
 	"github.com/gitopsd/gitopsd/cluster/runtime"
@@ -65,7 +66,19 @@ func (r *Runtime) resolveRemote(ctx context.Context, n reference.Named) (remoteD
 	if err != nil {
 		return remoteDocuments{}, desc, r.registryError(ctx, err, lookUp+reference.FamiliarString(n), n)
 	}
-	return remoteDocuments{fetcher, n, &r.transfers.manifests}, desc, nil
+	return remoteDocuments{fetcher, n, r.manifests}, desc, nil
+}
+
+// Manifests and indexes are cached by repository and digest. Docker Hub counts each download of one as a pull, but not
+// the HEAD request with which every lookup checks the tag and the login.
+const (
+	maxCachedManifests    = 512
+	maxCachedManifestSize = 32 << 10
+)
+
+func newManifestCache() *lru.Cache[string, []byte] {
+	cache, _ := lru.New[string, []byte](maxCachedManifests) // only a size below 1 is an error
+	return cache
 }
 
 // maxPlatforms bounds the total length of an image's platform names, in bytes, because they are stored in the Raft log.
@@ -111,7 +124,7 @@ func (r *Runtime) Platforms(ctx context.Context, ref string) ([]string, error) {
 type remoteDocuments struct {
 	from  remotes.Fetcher
 	image reference.Named
-	cache *manifestCache
+	cache *lru.Cache[string, []byte]
 }
 
 func (d remoteDocuments) ReaderAt(ctx context.Context, desc ocispec.Descriptor) (content.ReaderAt, error) {
@@ -122,7 +135,7 @@ func (d remoteDocuments) ReaderAt(ctx context.Context, desc ocispec.Descriptor) 
 		return nil, fmt.Errorf("digest %q: %w", desc.Digest, err)
 	}
 	key := pinned(d.image, desc.Digest)
-	if raw := d.cache.get(key); raw != nil {
+	if raw, isCached := d.cache.Get(key); isCached {
 		return document{bytes.NewReader(raw)}, nil
 	}
 	desc.URLs = nil // contact only the image's registry
@@ -138,8 +151,9 @@ func (d remoteDocuments) ReaderAt(ctx context.Context, desc ocispec.Descriptor) 
 	if desc.Digest.Algorithm().FromBytes(raw) != desc.Digest {
 		return nil, fmt.Errorf("content of %s: %w", desc.Digest, errdefs.ErrFailedPrecondition)
 	}
-	if images.IsManifestType(desc.MediaType) || images.IsIndexType(desc.MediaType) {
-		d.cache.put(key, raw)
+	isManifest := images.IsManifestType(desc.MediaType) || images.IsIndexType(desc.MediaType)
+	if isManifest && len(raw) <= maxCachedManifestSize {
+		d.cache.Add(key, raw)
 	}
 	return document{bytes.NewReader(raw)}, nil
 }

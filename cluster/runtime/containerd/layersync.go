@@ -15,8 +15,8 @@ import (
 	"github.com/opencontainers/image-spec/identity"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
-	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
 	"github.com/gitopsd/gitopsd/cluster/internal/durable"
+	"github.com/gitopsd/gitopsd/sync/plain/ctxtime"
 )
 
 // containerd syncs its record of a layer, but not the files. Waiting for them would delay each first start, so they

@@ -12,9 +12,9 @@ import (
 	"github.com/opencontainers/runtime-spec/specs-go"
 	"golang.org/x/sys/unix"
 
-	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
 	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/cluster/runtime/console"
+	"github.com/gitopsd/gitopsd/sync/plain/ctxtime"
 )
 
 // This file starts and controls the processes of consoles. Unlike those of [Runtime.Exec], they outlive the call.

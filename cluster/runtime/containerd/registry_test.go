@@ -24,7 +24,8 @@ import (
 
 // registryClient returns a runtime that can query registries and has no containerd.
 func registryClient(o RegistryOptions) *Runtime {
-	return &Runtime{o: Options{Namespace: "test", Registries: o}, creds: &credentials{}, lookups: make(chan struct{}, 1)}
+	return &Runtime{o: Options{Namespace: "test", Registries: o}, creds: &credentials{}, lookups: make(chan struct{}, 1),
+		manifests: newManifestCache()}
 }
 
 // imageProxy returns a handler that serves hostile/image:1, and the digest of that image.

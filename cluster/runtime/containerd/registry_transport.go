@@ -9,12 +9,11 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
-	"sync"
 	"syscall"
 	"time"
 
-	"github.com/gitopsd/gitopsd/cluster/internal/retryafter"
 	"github.com/gitopsd/gitopsd/cluster/runtime"
+	"github.com/gitopsd/gitopsd/sync/plain/retryafter"
 )
 
 const (
@@ -45,12 +44,6 @@ var sharedTransport = &http.Transport{
 	ExpectContinueTimeout: 5 * time.Second,
 	MaxIdleConns:          10,
 	IdleConnTimeout:       30 * time.Second,
-}
-
-// transfers is the state that all image downloads of a runtime share.
-type transfers struct {
-	holds     sync.Map // host -> *holdError
-	manifests manifestCache
 }
 
 // holdError reports that a server asked to receive no requests for a while.
@@ -88,7 +81,7 @@ type registryTransport struct {
 func (t *registryTransport) RoundTrip(req *http.Request) (resp *http.Response, err error) {
 	defer func() { t.session.lastErr.Store(&err) }()
 	t.session.lastStatus.Store(0)
-	host, holds := req.URL.Host, &t.session.runtime.transfers.holds
+	host, holds := req.URL.Host, &t.session.runtime.holds
 	for attempt := 0; ; attempt++ {
 		if err := t.waitForHold(req.Context(), host); err != nil {
 			return nil, err
@@ -120,7 +113,7 @@ func (t *registryTransport) RoundTrip(req *http.Request) (resp *http.Response, e
 
 // waitForHold returns nil once a request may be sent to host, or the hold if that is too far away.
 func (t *registryTransport) waitForHold(ctx context.Context, host string) error {
-	holds := &t.session.runtime.transfers.holds
+	holds := &t.session.runtime.holds
 	stored, _ := holds.Load(host)
 	hold, ok := stored.(*holdError)
 	if !ok {

@@ -30,6 +30,7 @@ import (
 	"github.com/containerd/errdefs"
 	"github.com/containerd/log"
 	"github.com/containerd/typeurl/v2"
+	lru "github.com/hashicorp/golang-lru/v2"
 	"github.com/moby/sys/userns"
 	"github.com/opencontainers/selinux/go-selinux"
 	"github.com/sirupsen/logrus"
@@ -118,7 +119,8 @@ type Runtime struct {
 	execs      execOrigins
 	groups     sync.Map // the [cgroup] of each container; querying containerd for it would dominate idle CPU
 
-	transfers transfers
+	holds     sync.Map // the *holdError of each registry host
+	manifests *lru.Cache[string, []byte]
 	trust     layerTrust
 
 	helpers    sync.Map        // the *checkHelper of each container
@@ -165,7 +167,7 @@ func Open(ctx context.Context, o Options) (*Runtime, error) {
 	store.Store = proxy.NewContentStore(c.Conn())
 	r := &Runtime{o: o, client: c, creds: &credentials{files: o.CredentialFiles, log: o.Logger}, pulls: make(chan struct{}, o.Pulls), lookups: make(chan struct{}, maxLookups),
 		runcSlots: make(chan struct{}, max(4, min(4*goruntime.GOMAXPROCS(0), 32))), images: map[imageKey]*imageFacts{},
-		shims: shims{open: map[string][]*shim{}, of: map[string]*shim{}}}
+		shims: shims{open: map[string][]*shim{}, of: map[string]*shim{}}, manifests: newManifestCache()}
 	layers.connect(r)
 	r.trust.since = time.Now()
 	r.closed, r.markClosed = context.WithCancel(context.WithoutCancel(ctx))

@@ -6,7 +6,6 @@ package identity
 
 import (
 	"context"
-	"crypto"
 	"crypto/rand"
 	"crypto/rsa"
 	"crypto/sha256"
@@ -15,6 +14,9 @@ import (
 	"math/big"
 	"strings"
 	"time"
+
+	"github.com/go-jose/go-jose/v4"
+	"github.com/go-jose/go-jose/v4/jwt"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
@@ -29,10 +31,11 @@ const (
 	issuers  state.Records[api.IdentityInfo] = "identity"
 	failures state.Records[string]           = "identity-failure" // of a node
 
-	singleton = "current"
-	keyName   = ".identity/key"
-	keyBits   = 2048
-	clockSkew = time.Minute // by which a verifier's clock may be behind
+	singleton  = "current"
+	keyName    = ".identity/key"
+	keyBits    = 2048
+	maxFailure = 400         // bytes
+	clockSkew  = time.Minute // by which a verifier's clock may be behind
 )
 
 func init() { state.Declare(issuers, failures) }
@@ -180,16 +183,18 @@ func (s service) sign(node string, q api.IdentityRequest) (api.IdentityTokens, e
 	if err != nil {
 		return out, err
 	}
-	header := encode(manifest.Canonical(map[string]string{"alg": "RS256", "typ": "JWT", "kid": publicKey(key).ID}))
+	signingKey := jose.SigningKey{Algorithm: jose.RS256, Key: jose.JSONWebKey{Key: key, KeyID: publicKey(key).ID}}
+	signer, err := jose.NewSigner(signingKey, new(jose.SignerOptions).WithType("JWT"))
+	if err != nil {
+		return out, err
+	}
 	for name, claims := range all {
 		claims["jti"] = rand.Text()
-		text := header + "." + encode(manifest.Canonical(claims))
-		digest := sha256.Sum256([]byte(text))
-		signature, err := rsa.SignPKCS1v15(nil, key, crypto.SHA256, digest[:])
+		token, err := jwt.Signed(signer).Claims(claims).Serialize()
 		if err != nil {
 			return out, err
 		}
-		out.Files[name] = api.Word(text + "." + encode(signature))
+		out.Files[name] = api.Word(token)
 	}
 	return out, nil
 }
@@ -202,15 +207,9 @@ func notices(v *state.View) (all []api.Notice) {
 		if e, ok := failures.OnNode(id).Get(v, singleton); ok {
 			all = append(all, api.Notice{
 				Node: node.Value.Name, Severity: api.SeverityError,
-				Reason: state.Reason{ID: catalog.IdentityFailed, Message: "node " + node.Value.Name + " " + firstLine(e.Value)},
+				Reason: state.Reason{ID: catalog.IdentityFailed, Message: "node " + node.Value.Name + " " + clip.FirstLine(e.Value, maxFailure)},
 			})
 		}
 	}
 	return all
-}
-
-// firstLine bounds a text that may come from a restricted worker.
-func firstLine(text string) string {
-	text, _, _ = strings.Cut(text, "\n")
-	return clip.Bytes(text, 400)
 }

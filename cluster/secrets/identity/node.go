@@ -17,6 +17,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/internal/clip"
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -149,7 +150,7 @@ func (s service) report(ctx context.Context, failure error) {
 	change := records.Delete(singleton, old.Version)
 	if failure != nil {
 		s.Logger.Warn("identity tokens are failing", "err", failure)
-		change = records.Set(singleton, firstLine(failure.Error()))
+		change = records.Set(singleton, clip.FirstLine(failure.Error(), maxFailure))
 	}
 	ctx, cancel := context.WithTimeout(ctx, checkInterval)
 	defer cancel()

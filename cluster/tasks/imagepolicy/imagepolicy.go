@@ -137,14 +137,7 @@ func refuse(id string, image taskrun.GatedImage, format string, args ...any) *ta
 }
 
 func (g *gate) notices(v *state.View) (notices []api.Notice) {
-	const rulesFormat = 6 // the first log format whose nodes enforce the rules
 	rules := g.rules()
-	if !rules.IsZero() && v.Readable(g.ID) < rulesFormat {
-		notices = append(notices, api.Notice{
-			Reason:   state.Reason{ID: catalog.PolicyUnenforced, Message: "some nodes ignore images.yaml and runtime.yaml"},
-			Severity: api.SeverityError, Action: "upgrade gitopsd on all nodes",
-		})
-	}
 	if hasSignatures(rules) {
 		notices = append(notices, unsignedNotices(v)...)
 	}

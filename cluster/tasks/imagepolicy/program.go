@@ -14,6 +14,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/clip"
 	"github.com/gitopsd/gitopsd/cluster/internal/program"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -67,10 +68,10 @@ func runProgram(ctx context.Context, dir string, env []string, stdout io.Writer,
 			break
 		}
 	}
-	return fmt.Errorf("%s: %s", name, clip(manifest.MaskText(text), maxCause))
+	return fmt.Errorf("%s: %s", name, oneLine(manifest.MaskText(text), maxCause))
 }
 
-// clip returns one line of at most limit characters.
-func clip(text string, limit int) string {
-	return fmt.Sprintf("%.*s", limit, strings.Join(strings.Fields(strings.ToValidUTF8(text, "")), " "))
+// oneLine returns one line of at most limit bytes.
+func oneLine(text string, limit int) string {
+	return clip.Bytes(strings.Join(strings.Fields(text), " "), limit)
 }

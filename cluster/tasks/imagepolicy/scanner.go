@@ -102,12 +102,12 @@ func parseReport(rule *policy.ScanRule, from io.Reader) ([]api.Vulnerability, er
 	}
 	byID := map[string]api.Vulnerability{}
 	add := func(id, severity, pkg, fixedIn string) {
-		id, severity = clip(id, maxField), clip(strings.ToLower(severity), maxField)
+		id, severity = oneLine(id, maxField), oneLine(strings.ToLower(severity), maxField)
 		old, isKnown := byID[id]
 		rank := policy.SeverityRank(severity)
 		if rank >= policy.SeverityRank(rule.Report) && (!isKnown || rank > policy.SeverityRank(old.Severity)) {
 			byID[id] = api.Vulnerability{
-				ID: id, Severity: severity, Package: clip(pkg, maxField), FixedIn: clip(fixedIn, maxField),
+				ID: id, Severity: severity, Package: oneLine(pkg, maxField), FixedIn: oneLine(fixedIn, maxField),
 			}
 		}
 	}

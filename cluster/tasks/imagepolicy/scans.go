@@ -49,7 +49,7 @@ func (g *gate) scan(ctx context.Context, rule *policy.ScanRule, t target, retry 
 	now := g.Now().Wall.UTC()
 	r.Settings, r.Tried = settingsOf(rule), now
 	if err != nil {
-		r.Error = clip(err.Error(), maxCause)
+		r.Error = oneLine(err.Error(), maxCause)
 	} else {
 		r.Error, r.Scanned = "", now
 		r.Findings, r.Omitted = findings[:min(len(findings), maxFindings)], max(0, len(findings)-maxFindings)

@@ -9,7 +9,6 @@ import (
 	"maps"
 	"net/http"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -19,6 +18,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/internal/outbound"
 	"github.com/gitopsd/gitopsd/reconcile/routes"
+	"github.com/gitopsd/gitopsd/sync/plain/retryafter"
 )
 
 const (
@@ -59,6 +59,9 @@ func (e *OrderError) Error() string {
 	return strings.Join(parts, "; ")
 }
 
+// maxRetryAfter is the longest pause that a CA can demand.
+const maxRetryAfter = 7 * 24 * time.Hour
+
 // retryAfterTransport remembers how long the CA last demanded to wait.
 type retryAfterTransport struct {
 	*http.Transport
@@ -68,12 +71,7 @@ type retryAfterTransport struct {
 func (t *retryAfterTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 	resp, err := t.Transport.RoundTrip(req)
 	if err == nil && (resp.StatusCode == http.StatusTooManyRequests || resp.StatusCode == http.StatusServiceUnavailable) {
-		header := resp.Header.Get("Retry-After")
-		if at, err := http.ParseTime(header); err == nil {
-			t.wait = time.Until(at)
-		} else if seconds, err := strconv.ParseInt(header, 10, 32); err == nil {
-			t.wait = time.Duration(seconds) * time.Second
-		}
+		t.wait, _ = retryafter.ParseUpTo(resp.Header, time.Now(), maxRetryAfter)
 	}
 	return resp, err
 }

@@ -28,7 +28,6 @@ const (
 	// Let's Encrypt allows 5 failed validations of a host, and one more every 12 minutes. The first attempt uses up to
 	// two and each retry one, which always leaves two for `ingress renew`.
 	firstRetry, retryFactor, maxRetry = 2 * time.Minute, 5, 6 * time.Hour
-	maxRetryAfter                     = 7 * 24 * time.Hour // that a CA can demand
 	// maxSleep bounds the effect of a clock jump on renewals.
 	maxSleep = time.Hour
 )
@@ -235,7 +234,7 @@ func (is *issuer) store(ctx context.Context, result orderResult) error {
 			causes[challenge] = clip.Bytes(cause, maxMessage/len(order.Causes))
 		}
 		status.Causes, failure = causes, &certs.OrderError{Causes: causes}
-		delay = max(delay, min(order.RetryAfter, maxRetryAfter))
+		delay = max(delay, order.RetryAfter)
 	}
 	status.Failures++
 	status.Error, status.Attempt, status.Due = clip.Bytes(failure.Error(), maxMessage), req.attempt, is.Now().Wall.Add(delay)

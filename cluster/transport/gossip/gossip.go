@@ -15,7 +15,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
+	"github.com/gitopsd/gitopsd/sync/plain/ctxtime"
 )
 
 // Config configures gossip. ID, Incarnation, Cluster, Keys, Meta.Role and either Bind or Transport are required.

@@ -14,7 +14,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
+	"github.com/gitopsd/gitopsd/sync/plain/ctxtime"
 )
 
 // Transport carries packets and streams between nodes. Gossip encrypts what it sends through it.

@@ -14,6 +14,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -172,7 +173,7 @@ func (l *leaving) planCopies(h *host) (copies []transfer, differences []string) 
 		}
 	}
 	for _, d := range l.Data {
-		isCopied := slices.ContainsFunc(copies, func(t transfer) bool { return isWithin(d.Path, t.From) })
+		isCopied := slices.ContainsFunc(copies, func(t transfer) bool { return data.IsWithin(d.Path, t.From) })
 		isInPlace := slices.ContainsFunc(h.containers, func(c container) bool {
 			return c.belongsTo(l.project) && slices.ContainsFunc(c.Mounts, func(m mount) bool { return isSameFile(m.Source, d.Path) })
 		})
@@ -190,11 +191,11 @@ func (e *Ejection) checkDestinations(copies []transfer) error {
 		inUse = append(append(inUse, l.dir), shapeOf(l.Layout).Paths...)
 	}
 	for _, t := range copies {
-		if i := slices.IndexFunc(inUse, func(name string) bool { return isWithin(resolve(name), t.To) }); i >= 0 {
+		if i := slices.IndexFunc(inUse, func(name string) bool { return data.IsWithin(resolve(name), t.To) }); i >= 0 {
 			return fmt.Errorf("cannot replace %s, because it contains %s; keep the data in separate directories", t.To, inUse[i])
 		}
 		for _, c := range e.host.containers {
-			isWithinCopy := func(m mount) bool { return m.Source != "" && isWithin(resolve(m.Source), t.To) }
+			isWithinCopy := func(m mount) bool { return m.Source != "" && data.IsWithin(resolve(m.Source), t.To) }
 			if c.State.Running && slices.ContainsFunc(c.Mounts, isWithinCopy) {
 				return fmt.Errorf("container %s uses %s, which would be replaced; stop it first", c.name(), t.To)
 			}

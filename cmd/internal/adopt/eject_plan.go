@@ -13,9 +13,10 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cmd/internal/output"
+	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
+	"github.com/gitopsd/gitopsd/sync/plain"
 	"github.com/gitopsd/gitopsd/sync/render"
 )
 
@@ -57,7 +58,7 @@ func (e *Ejection) Plan(ctx context.Context) (steps []Step, err error) {
 			if isInCheckout(d) {
 				to = filepath.Join(l.dir, d.Name)
 			}
-			if !slices.ContainsFunc(estimates, func(t transfer) bool { return isWithin(d.Path, t.From) }) {
+			if !slices.ContainsFunc(estimates, func(t transfer) bool { return data.IsWithin(d.Path, t.From) }) {
 				estimates = append(estimates, transfer{From: d.Path, To: to})
 			}
 		}
@@ -168,7 +169,7 @@ func (l *leaving) listSteps(root string) (steps []Step) {
 		add("stop", strings.Join(l.Running, ", "))
 	}
 	for _, d := range l.Data {
-		add("copy", fmt.Sprintf("%s (%s)", l.describeData(d), output.Size(diskUsage(d.Path))))
+		add("copy", fmt.Sprintf("%s (%s)", l.describeData(d), plain.Size(diskUsage(d.Path))))
 	}
 	for _, w := range l.Layout.Written {
 		add("copy", "the changed files of "+path.Join(l.inputs.Dir, w.Source))

@@ -16,6 +16,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/compose"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -245,7 +246,7 @@ func (e *Ejection) writeValues(l *leaving) error {
 			continue
 		}
 		e.Logf("writing %s", f.location())
-		if isWithin(f.path, private) {
+		if data.IsWithin(f.path, private) {
 			if err := preparePrivateDir(private, owner); err != nil {
 				return err
 			}

@@ -13,6 +13,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cmd/internal/await"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
+	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -83,7 +84,7 @@ func (j *journal) wayBack(idle []string) (back []transfer) {
 		users := slices.DeleteFunc(slices.Clone(j.Stacks), func(stack string) bool {
 			s := j.Shapes[stack]
 			return !slices.ContainsFunc(slices.Concat(s.Paths, s.Copies), func(name string) bool {
-				return isWithin(name, t.To) || isWithin(t.To, name)
+				return data.IsWithin(name, t.To) || data.IsWithin(t.To, name)
 			})
 		})
 		if len(users) == 0 || slices.ContainsFunc(users, func(stack string) bool { return !slices.Contains(idle, stack) }) {

@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cmd/internal/await"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
+	"github.com/gitopsd/gitopsd/sync/plain/ctxtime"
 )
 
 // network holds the fields of `docker network inspect` that recreate a network.
@@ -287,7 +287,7 @@ func awaitFreeAddress(ctx context.Context, n network) error {
 		}) {
 			return err
 		}
-		if !await.Sleep(ctx, pollInterval) {
+		if !ctxtime.Sleep(ctx, pollInterval) {
 			return fmt.Errorf("the subnet of network %s is still in use; stop the other stacks on that network", n.Name)
 		}
 	}

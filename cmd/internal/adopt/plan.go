@@ -91,7 +91,7 @@ func (p *plan) checkUnmountedData() {
 		mounts := p.layout.Containers[name].Mounts
 		for _, target := range state.Keys(mounts) {
 			to := mounts[target]
-			isCopied := slices.ContainsFunc(p.copies, func(t transfer) bool { return isWithin(to.Path, t.To) })
+			isCopied := slices.ContainsFunc(p.copies, func(t transfer) bool { return data.IsWithin(to.Path, t.To) })
 			if to.Path != "" && to.Volume != nil && to.Volume.Kind != manifest.MountBind && !isCopied {
 				p.differ("service %s has no container, so its data at %s would not be copied; "+
 					"run `docker compose create --no-recreate %[1]s`", name, target)
@@ -177,7 +177,7 @@ func (p *plan) addCopy(source, destination string) error {
 	if err != nil {
 		return fmt.Errorf("%w; run adopt as root on the machine that runs the project", err)
 	}
-	if isWithin(destination, resolved) {
+	if data.IsWithin(destination, resolved) {
 		return fmt.Errorf("cannot copy %s into itself; set another dataRoot", source)
 	}
 	entries, err := os.ReadDir(destination)
@@ -207,7 +207,7 @@ func (m mount) overlaps(name string) bool {
 		return false
 	}
 	source, name := resolve(m.Source), resolve(name)
-	return isWithin(source, name) || isWithin(name, source)
+	return data.IsWithin(source, name) || data.IsWithin(name, source)
 }
 
 // resolve follows the symbolic links in a path that exists.
@@ -240,7 +240,7 @@ func (p *plan) checkOuterMounts(source string) {
 			rest, isBelow := strings.CutPrefix(source, resolve(m.Source)+"/")
 			target := filepath.Join(outer, rest)
 			isMounted := slices.ContainsFunc(state.Keys(declared), func(at string) bool {
-				return len(at) > len(outer) && isWithin(target, at)
+				return len(at) > len(outer) && data.IsWithin(target, at)
 			})
 			if isBelow && declared[outer].Committed != "" && !isMounted {
 				p.differ("service %s sees %s at %s, and would no longer; mount it there, and let both services run on "+
@@ -255,7 +255,7 @@ func mergeCopies(copies []transfer) (merged []transfer, err error) {
 	copies = slices.Clone(copies)
 	slices.SortFunc(copies, func(a, b transfer) int { return cmp.Compare(a.To, b.To) })
 	for _, t := range copies {
-		i := slices.IndexFunc(merged, func(outer transfer) bool { return isWithin(t.To, outer.To) })
+		i := slices.IndexFunc(merged, func(outer transfer) bool { return data.IsWithin(t.To, outer.To) })
 		if i < 0 {
 			merged = append(merged, t)
 		} else if outer := merged[i]; t.From != outer.From+strings.TrimPrefix(t.To, outer.To) {
@@ -272,7 +272,7 @@ func (p *plan) checkSharedWith(other *plan) {
 		for _, m := range c.Mounts {
 			to, source := other.layout.Containers[c.service()].Mounts[filepath.Clean(m.Destination)], resolve(m.Source)
 			for _, t := range p.copies {
-				if m.overlaps(t.From) && (!isWithin(source, t.From) || to.Path != t.To+source[len(t.From):]) {
+				if m.overlaps(t.From) && (!data.IsWithin(source, t.From) || to.Path != t.To+source[len(t.From):]) {
 					p.differ("service %s of stack %s would no longer share %s; mount it by its absolute path in both",
 						c.service(), other.stack, t.From)
 				}
@@ -352,5 +352,3 @@ func isSameFile(a, b string) bool {
 	second, _ := os.Stat(b)
 	return filepath.Clean(a) == filepath.Clean(b) || os.SameFile(first, second)
 }
-
-func isWithin(name, dir string) bool { return strings.HasPrefix(name+"/", dir+"/") }

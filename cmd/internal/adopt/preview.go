@@ -215,7 +215,7 @@ func (m *move) describeMount(c container, at mount, declared manifest.Mount) Dat
 	copied := Data{Name: cmp.Or(at.Name, at.Source), Kind: "external"}
 	if m.project.volumes[at.Name].isDirectory() {
 		copied.Kind = "volume"
-	} else if isWithin(at.Source, m.project.dir) {
+	} else if data.IsWithin(at.Source, m.project.dir) {
 		copied.Kind = "path"
 	}
 	switch {

@@ -13,8 +13,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/gitopsd/gitopsd/cmd/internal/output"
+	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/plain"
 )
 
 // This file finds what a cutover would lose although the commit matches: the service of an unhealthy container,
@@ -46,7 +47,7 @@ func (l Leftover) String() string {
 	if more := len(l.Directories) - maxShown; more > 0 {
 		dirs += fmt.Sprintf(" and %d more", more)
 	}
-	size := output.Size(l.Bytes)
+	size := plain.Size(l.Bytes)
 	if !strings.HasSuffix(size, "B") {
 		size += " bytes"
 	}
@@ -75,7 +76,7 @@ func summarizeLayer(c container, diff string, stat func(name string) (fs.FileInf
 	}
 	l, sizes := Leftover{Container: c.name()}, map[string]int64{}
 	for _, name := range state.Keys(kinds) {
-		isMounted := slices.ContainsFunc(c.Mounts, func(m mount) bool { return isWithin(name, path.Clean(m.Destination)) })
+		isMounted := slices.ContainsFunc(c.Mounts, func(m mount) bool { return data.IsWithin(name, path.Clean(m.Destination)) })
 		if kinds[name] == "D" || isParent[name] || isMounted || scratchPath.MatchString(name) ||
 			scratchPath.MatchString(name+"/") || path.Base(name) == "docker-init" {
 			continue

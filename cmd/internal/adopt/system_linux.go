@@ -13,7 +13,7 @@ import (
 	"github.com/google/renameio/v2"
 
 	"github.com/gitopsd/gitopsd/cluster/disk/filetree"
-	"github.com/gitopsd/gitopsd/cmd/internal/output"
+	"github.com/gitopsd/gitopsd/sync/plain"
 )
 
 // detach keeps the terminal's Ctrl-C from reaching a command.
@@ -95,7 +95,7 @@ func checkSpace(copies []transfer) error {
 		needed[stat.Dev] += diskUsage(t.From)
 		if free := int64(system.Bavail * uint64(system.Bsize)); needed[stat.Dev] > free {
 			return fmt.Errorf("the copies need at least %s, but %s has %s free; free some space and try again",
-				output.Size(needed[stat.Dev]), dir, output.Size(free))
+				plain.Size(needed[stat.Dev]), dir, plain.Size(free))
 		}
 	}
 	return nil

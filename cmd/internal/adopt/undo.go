@@ -10,8 +10,8 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cmd/internal/output"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/plain"
 )
 
 // Undo returns projects to Docker, each with those of the same cutover. If the stacks have newer data,
@@ -73,7 +73,7 @@ func (a *Adoption) goBack(ctx context.Context, j *journal, confirm func(string) 
 
 func (a *Adoption) confirmReturn(j *journal, back []transfer, confirm func(string) error) error {
 	for _, t := range back {
-		a.Logf("will copy %s (%s) back to %s", t.From, output.Size(diskUsage(t.From)), t.To)
+		a.Logf("will copy %s (%s) back to %s", t.From, plain.Size(diskUsage(t.From)), t.To)
 	}
 	return confirm("this stops " + strings.Join(j.Stacks, ", ") + " and returns the data to Docker")
 }

@@ -10,18 +10,10 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
+	"github.com/gitopsd/gitopsd/sync/plain/ctxtime"
 )
 
 const pollInterval = 200 * time.Millisecond
-
-// Sleep waits until d has passed or ctx has ended. It reports whether ctx is still active.
-func Sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
-	return ctx.Err() == nil
-}
 
 // Condition returns what is still pending, or "" when the wait is over. An error ends the wait. The
 // status of a stack that does not exist is zero.
@@ -45,7 +37,7 @@ func Verdict(ctx context.Context, c *api.Client, stack string, check func(status
 		} else if !isTransient {
 			return err
 		}
-		if !Sleep(ctx, pollInterval) {
+		if !ctxtime.Sleep(ctx, pollInterval) {
 			return fmt.Errorf("stopped waiting for stack %s: %s", stack, pending)
 		}
 	}

@@ -35,13 +35,6 @@ func yamlList(texts ...string) string {
 	return strings.Join(texts, ", ")
 }
 
-func shellWord(text string) string {
-	if plainWord.MatchString(text) {
-		return text
-	}
-	return "'" + strings.ReplaceAll(oneLine(text), "'", `'\''`) + "'"
-}
-
 // oneLine keeps a file name or message from ending the comment that quotes it.
 func oneLine(text string) string {
 	return strings.Join(strings.FieldsFunc(text, func(r rune) bool { return !unicode.IsPrint(r) }), " ")
@@ -296,3 +289,5 @@ func (l *valueList) addImport(s *compose.StackSurvey, file string, variables []m
 	}
 	l.add(s.Name, command+" "+shellWord(file), comment)
 }
+
+func shellWord(text string) string { return manifest.ShellWord(oneLine(text)) }

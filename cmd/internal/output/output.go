@@ -9,6 +9,7 @@ import (
 	"io"
 	"strings"
 	"time"
+	"unicode/utf16"
 
 	"go.yaml.in/yaml/v4"
 
@@ -70,7 +71,7 @@ func escapeJSON(b []byte) []byte {
 	var out bytes.Buffer
 	for _, r := range string(b) {
 		if r != '\n' && report.IsUnsafe(r) {
-			for _, u := range utf16Units(r) {
+			for _, u := range utf16.AppendRune(nil, r) {
 				fmt.Fprintf(&out, `\u%04x`, u)
 			}
 			continue
@@ -78,14 +79,6 @@ func escapeJSON(b []byte) []byte {
 		out.WriteRune(r)
 	}
 	return out.Bytes()
-}
-
-func utf16Units(r rune) []rune {
-	if r < 0x10000 {
-		return []rune{r}
-	}
-	r -= 0x10000
-	return []rune{0xd800 + r>>10, 0xdc00 + r&0x3ff}
 }
 
 // blockStyle makes YAML of what was read as JSON: no braces but for what is empty, quotes only where they are needed.
@@ -116,15 +109,4 @@ func Span(d time.Duration) string {
 		return fmt.Sprintf("%dh", int(d.Hours()))
 	}
 	return fmt.Sprintf("%dd", int(d.Hours()/24))
-}
-
-// Size formats a number of bytes in binary units with at most one decimal, such as 23.5GiB.
-func Size(n int64) string {
-	value, unit := float64(n), ""
-	for _, next := range []string{"KiB", "MiB", "GiB", "TiB"} {
-		if value >= 1024 {
-			value, unit = value/1024, next
-		}
-	}
-	return strings.TrimSuffix(fmt.Sprintf("%.1f", value), ".0") + unit
 }

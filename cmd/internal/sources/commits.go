@@ -7,9 +7,9 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
-	"github.com/gitopsd/gitopsd/cmd/internal/await"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/git"
+	"github.com/gitopsd/gitopsd/sync/plain/ctxtime"
 )
 
 // commitsTimeout bounds the wait for the leader, and for a fetch that holds the repository's lock.
@@ -57,7 +57,7 @@ func (s *Sources) awaitSummary(ctx context.Context, source state.Source, commit 
 		} else if len(found) > 0 || err != nil {
 			return git.Summary{}, err
 		}
-		if !await.Sleep(ctx, fetchPoll) {
+		if !ctxtime.Sleep(ctx, fetchPoll) {
 			return git.Summary{}, ctx.Err()
 		}
 	}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster"
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
 	"github.com/gitopsd/gitopsd/cluster/deploy/pullrequest"
 	"github.com/gitopsd/gitopsd/cluster/deploy/writeback"
@@ -101,7 +102,7 @@ func (f *forgeTest) startNode() {
 	reviewer := pullrequest.New(f.node.Host(), f.reviews, "test")
 	f.routes = reviewer.Routes
 	f.node.Add(reviewer, writeback.New(feature.Host{}, f.reviews, fixedRegistry{}))
-	f.node.Add(values.New(f.node.Host()))
+	f.node.Add(values.New(f.node.Host(), ""))
 	done := make(chan error, 1)
 	go func() { done <- f.node.Run(t.Context()) }()
 	t.Cleanup(func() { f.check(errors.Join(<-done, blobs.Close(), os.RemoveAll(runDir))) })

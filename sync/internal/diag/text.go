@@ -55,31 +55,19 @@ func Nearest(key string, known []string) string {
 		if len(key) >= len(k)+distance || countLacking(lowerKey, word) >= distance {
 			continue
 		}
-		if d := byteDistance(lowerKey, word); d < distance {
+		if d := levenshtein.ComputeDistance(lowerKey, word); d < distance {
 			best, distance = k, d
 		}
 	}
 	return best
 }
 
-// countLacking returns how many bytes of a word are nowhere in a key, which is a cheap lower bound of their distance.
+// countLacking returns how many letters of a word are nowhere in a key, which is a cheap lower bound of their distance.
 func countLacking(key, word string) (count int) {
-	for i := range len(word) {
-		if strings.IndexByte(key, word[i]) < 0 {
+	for _, letter := range word {
+		if !strings.ContainsRune(key, letter) {
 			count++
 		}
 	}
 	return count
-}
-
-// byteDistance is the Levenshtein distance in bytes, so that a non-ASCII letter counts as several edits.
-func byteDistance(a, b string) int {
-	widen := func(s string) string {
-		runes := make([]rune, len(s))
-		for i := range len(s) {
-			runes[i] = rune(s[i])
-		}
-		return string(runes)
-	}
-	return levenshtein.ComputeDistance(widen(a), widen(b))
 }

@@ -7,6 +7,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/gitopsd/gitopsd/sync/plain"
 )
 
 var (
@@ -44,7 +46,7 @@ func (e *Error) Error() string { return e.message }
 // Parse splits a Dockerfile into instructions.
 func Parse(text string) File {
 	var d File
-	lines, escape := strings.Split(strings.TrimPrefix(text, "\ufeff"), "\n"), `\`
+	lines, escape := strings.Split(plain.Text(text), "\n"), `\`
 	builtin, end := -1, 0
 	for ; end < len(lines) && parserDirective.MatchString(lines[end]); end++ {
 		m := parserDirective.FindStringSubmatch(lines[end])

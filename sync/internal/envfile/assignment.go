@@ -4,10 +4,12 @@ import (
 	"bytes"
 	"regexp"
 	"slices"
+
+	"github.com/gitopsd/gitopsd/sync/plain"
 )
 
 var (
-	envName = regexp.MustCompile(`^[\s\x{FEFF}]*(?:export\s+)?([\pL\pN_.\[\]-]+)\s*[=:]`)
+	envName = regexp.MustCompile(`^\s*(?:export\s+)?([\pL\pN_.\[\]-]+)\s*[=:]`)
 	envUse  = regexp.MustCompile(`\$\{?([A-Za-z_][A-Za-z0-9_]*)`)
 )
 
@@ -65,7 +67,7 @@ func valueEnd(data []byte, from int) int {
 
 // LineOf returns the line that sets a variable, or 0.
 func LineOf(data []byte, name string) int {
-	for _, a := range slices.Backward(Assignments(data)) {
+	for _, a := range slices.Backward(Assignments(plain.Text(data))) {
 		if a.Name == name {
 			return a.Line
 		}

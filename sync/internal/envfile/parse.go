@@ -18,8 +18,8 @@ import (
 	"github.com/gitopsd/gitopsd/sync/internal/diag"
 	"github.com/gitopsd/gitopsd/sync/internal/sops"
 	"github.com/gitopsd/gitopsd/sync/internal/variables"
-	"github.com/gitopsd/gitopsd/sync/internal/yamlfile"
 	"github.com/gitopsd/gitopsd/sync/manifest"
+	"github.com/gitopsd/gitopsd/sync/plain"
 )
 
 // Limits of an env file. The parser has none.
@@ -43,6 +43,7 @@ type Lookup = func(name string) (string, bool)
 // entries that vars already has. Errors name the file and line, and never quote a value.
 func ParseVars(file string, data []byte, vars map[string]string) error {
 	defer SilenceLibrary()()
+	data = plain.Text(data)
 	if sops.HasCiphertext(data) {
 		return encryptedFileError(file)
 	}
@@ -60,6 +61,7 @@ func encryptedFileError(file string) error {
 // resolved in outer first. It also returns the lines that refer to an unset variable.
 func ParseSorted(file string, data []byte, outer map[string]string) ([]manifest.Variable, []int, error) {
 	defer SilenceLibrary()()
+	data = plain.Text(data)
 	if sops.HasCiphertext(data) {
 		return nil, nil, encryptedFileError(file)
 	}
@@ -116,9 +118,6 @@ var bareCR = regexp.MustCompile(`\r[ \t]*\S`)
 
 // CheckSize applies the limits of an env file and estimates the work of its substitutions.
 func CheckSize(data []byte) (int, *diag.Fault) {
-	if yamlfile.IsUTF16(data) || bytes.IndexByte(data[:min(len(data), 2)], 0) >= 0 {
-		return 0, diag.Faultf(1, "env-file", "the file is encoded in UTF-16; save it as UTF-8")
-	}
 	if at := bareCR.FindIndex(data); at != nil {
 		return 0, diag.Faultf(diag.LineAt(data, at[0]), "env-file",
 			"a line ends with CR alone, which hides what follows it; save the file with LF or CRLF line ends")
@@ -145,6 +144,8 @@ func explain(err error, data []byte) *diag.Fault {
 	var invalid *template.InvalidTemplateError
 	lineWith := func(text string) int { return diag.LineAt(data, max(0, bytes.Index(data, []byte(text)))) }
 	switch {
+	case bytes.IndexByte(data, 0) >= 0:
+		return diag.Faultf(lineWith("\x00"), "env-file", "the file contains a NUL byte; save it as UTF-8 text")
 	case errors.As(err, &missing):
 		return diag.Faultf(lineUsing(data, missing.Variable), "env-file",
 			"required variable %s is not set; set it on an earlier line or under vars: in gitops.yaml",

@@ -18,14 +18,14 @@ func TestParseVars(t *testing.T) {
 		t.Errorf("got %q, %v", got, err)
 	}
 	for text, want := range map[string]string{
-		"\xff\xfeA\x00":      "f:1: the file is encoded in UTF-16",
-		"A\x00=\x00":         "f:1: the file is encoded in UTF-16",
-		"A=1\nB=${C:?}\n":    "f:2: required variable C",
-		"A=1\nB=hunter${2\n": "f:2: invalid variable reference",
-		"A=1\nB='hunter\n\n": "f:2: unterminated",
-		"A=1\rB=hunter\r":    "f:1: a line ends with CR",
-		"A=1\r\n# b\rB=2\n":  "f:2: a line ends with CR",
-		"A=1\nhunter!\n":     "f:2: invalid line",
+		"\xff\xfe\n\x00B\x00=\x00'\x00": "f:2: unterminated",
+		"A\x00=\x00":                    "f:1: the file contains a NUL byte",
+		"A=1\nB=${C:?}\n":               "f:2: required variable C",
+		"A=1\nB=hunter${2\n":            "f:2: invalid variable reference",
+		"A=1\nB='hunter\n\n":            "f:2: unterminated",
+		"A=1\rB=hunter\r":               "f:1: a line ends with CR",
+		"A=1\r\n# b\rB=2\n":             "f:2: a line ends with CR",
+		"A=1\nhunter!\n":                "f:2: invalid line",
 	} {
 		got := fmt.Sprint(ParseVars("f", []byte(text), map[string]string{}))
 		if !strings.HasPrefix(got, want) || strings.Contains(got, "hunter") {

@@ -15,13 +15,13 @@ const RawFormat = "raw"
 // ParseRaw reads a file in [RawFormat]. A name without = takes its value from lookup, if that has one.
 func ParseRaw(data []byte, into map[string]string, lookup Lookup) (list []Assignment, _ *diag.Fault) {
 	number := 0
-	for line := range bytes.Lines(bytes.TrimPrefix(data, []byte("\ufeff"))) {
+	for line := range bytes.Lines(data) {
 		number++
 		text := strings.TrimSuffix(strings.TrimSuffix(string(line), "\n"), "\r")
 		text = strings.TrimLeftFunc(text, unicode.IsSpace)
 		name, value, isSet := strings.Cut(text, "=")
 		switch {
-		case !utf8.ValidString(text):
+		case !utf8.ValidString(text) || strings.ContainsRune(name, 0):
 			return nil, diag.Faultf(number, "env-file", "the line is not valid UTF-8; save the file as UTF-8")
 		case text == "" || text[0] == '#':
 			continue

@@ -8,13 +8,14 @@ import (
 	"unicode/utf8"
 
 	"github.com/gitopsd/gitopsd/sync/internal/diag"
+	"github.com/gitopsd/gitopsd/sync/plain"
 )
 
 const maxJSONDepth = 64
 
 // FromJSON parses a JSON value, without the nulls in its objects. Its fault quotes no value.
 func FromJSON(key string, data []byte) (*Node, *diag.Fault) {
-	data = bytes.TrimPrefix(data, []byte("\ufeff"))
+	data = plain.Text(data)
 	if failure, ok := errors.AsType[*json.SyntaxError](json.Unmarshal(data, new(json.RawMessage))); ok {
 		return nil, diag.Faultf(diag.LineAt(data, max(0, int(failure.Offset)-1)), "json-syntax", "invalid JSON: %v", failure)
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/gitopsd/gitopsd/sync/internal/sops"
 	"github.com/gitopsd/gitopsd/sync/internal/variables"
 	"github.com/gitopsd/gitopsd/sync/manifest"
+	"github.com/gitopsd/gitopsd/sync/plain"
 )
 
 // Resolver reads the env files and stored variables of one stack.
@@ -135,6 +136,7 @@ func (r *Resolver) ReadEnv(e EnvSource, into map[string]string, lookup envfile.L
 func (r *Resolver) LoadEnv(
 	file string, data []byte, into map[string]string, format string, lookup envfile.Lookup, by manifest.Pos,
 ) ([]envfile.Assignment, bool) {
+	data = plain.Text(data)
 	if sops.HasCiphertext(data) {
 		return r.loadEncryptedEnv(file, data, into, lookup)
 	}

@@ -15,11 +15,10 @@ var (
 
 // adaptJSON returns YAML with the meaning and the line numbers of a JSON text. It returns any other text unchanged.
 func adaptJSON(data []byte) []byte {
-	text := bytes.TrimPrefix(data, []byte("\ufeff"))
-	if !json.Valid(text) {
+	if !json.Valid(data) {
 		return data
 	}
-	text = bytes.ReplaceAll(text, []byte("\t"), []byte(" ")) // no string has a raw tab
+	text := bytes.ReplaceAll(data, []byte("\t"), []byte(" ")) // no string has a raw tab
 	return jsonString.ReplaceAllFunc(text, func(quoted []byte) []byte {
 		var value string
 		if !onlyInJSON.Match(quoted) || json.Unmarshal(quoted, &value) != nil {

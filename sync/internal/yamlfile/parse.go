@@ -12,6 +12,7 @@ import (
 	"go.yaml.in/yaml/v4"
 
 	"github.com/gitopsd/gitopsd/sync/internal/diag"
+	"github.com/gitopsd/gitopsd/sync/plain"
 )
 
 // Parse parses a file that has one document with a mapping at the top. For an empty file it returns nil and no
@@ -34,6 +35,7 @@ func parse(data []byte, isSingle bool) (roots []*yaml.Node, f *diag.Fault) {
 			roots, f = nil, diag.Faultf(0, "yaml-syntax", "invalid YAML: the parser failed on this file")
 		}
 	}()
+	data = plain.Text(data)
 	if f := checkText(data); f != nil {
 		return nil, f
 	}
@@ -71,16 +73,8 @@ func parse(data []byte, isSingle bool) (roots []*yaml.Node, f *diag.Fault) {
 	return roots, nil
 }
 
-// IsUTF16 reports whether a file starts with a UTF-16 byte order mark.
-func IsUTF16(data []byte) bool {
-	return bytes.HasPrefix(data, []byte{0xff, 0xfe}) || bytes.HasPrefix(data, []byte{0xfe, 0xff})
-}
-
 // checkText finds NUL bytes, invalid UTF-8 and merge conflict markers.
 func checkText(data []byte) *diag.Fault {
-	if IsUTF16(data) {
-		return nil
-	}
 	if i := bytes.IndexByte(data, 0); i >= 0 {
 		return diag.Faultf(diag.LineAt(data, i), "yaml-syntax", "the file contains a NUL byte; save it as UTF-8 text")
 	}
