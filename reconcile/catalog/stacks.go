@@ -17,7 +17,6 @@ const (
 	PolicyEmptied          = "policy.emptied"
 	PolicyExemptionEnds    = "policy.exemption-ends"
 	PolicyMissing          = "policy.missing"
-	PolicyUnenforced       = "policy.unenforced"
 	ReasonPrune            = "prune"
 	PruneBudget            = "prune.budget"
 	PruneWaiting           = "prune.waiting"
@@ -89,7 +88,7 @@ var stackRows = map[string]Row{
 	PolicyEmptied:          {Alert: Usual, Fault: NoFault, EndedBy: ByApproval, Class: ClassPublic},
 	PolicyExemptionEnds:    {Alert: Usual},
 	PolicyMissing:          {Alert: Usual},
-	PolicyUnenforced:       {Alert: Usual},
+	"policy.unenforced":    {Alert: Usual}, // only in what earlier releases stored
 	ReasonPrune:            {Alert: Usual},
 	PruneBudget:            {Alert: Usual, Fault: NoFault, EndedBy: ByApproval, Class: ClassPublic},
 	PruneWaiting:           {Alert: Usual, Fault: FaultChange, EndedBy: ByCommit},

@@ -42,7 +42,7 @@ func PolicyVersion(v *state.View) string {
 // that loosens something gets a second event, which destinations receive.
 func (p *Pipeline) publishPolicyFiles(ctx context.Context) error {
 	v, engine := p.View(), p.engine.Load()
-	if engine == nil || engine == p.filesOf || v.Format < policyRecordsFormat {
+	if engine == nil || engine == p.filesOf {
 		return nil
 	}
 	stored, _ := policyFiles.Get(v, "")

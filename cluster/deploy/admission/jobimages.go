@@ -21,11 +21,8 @@ import (
 // This file warns about scheduled jobs whose images are missing, which would otherwise show only when they are due. It
 // pulls and pins nothing.
 
-const (
-	jobImagesFormat = 13
-	// The pause between lookups of an image that was not found doubles from lateImageInterval up to this.
-	maxJobImagePause = 10 * time.Minute
-)
+// The pause between lookups of an image that was not found doubles from lateImageInterval up to maxJobImagePause.
+const maxJobImagePause = 10 * time.Minute
 
 // missingJobImage is the first missing image of a scheduled job.
 type missingJobImage struct {
@@ -59,13 +56,12 @@ type jobLookup struct {
 // RunJobImageChecks is the controller that keeps the warnings current. It has a timer only while an image is in doubt.
 func (rv *Reviewer) RunJobImageChecks(ctx context.Context, leader control.Leader) error {
 	lookups := map[jobImage]jobLookup{}
-	var last *state.View
 	work := periodic.OnChange("job-images", rv)
 	work.WakesOn = func(v *state.View, seen uint64) bool {
-		return control.TablesChanged(v, seen, "services", "secrets") || v.Format != last.Format
+		return control.TablesChanged(v, seen, "services", "secrets")
 	}
 	return work.Run(ctx, func(ctx context.Context, v *state.View) (time.Duration, error) {
-		if last = v; v.Format < jobImagesFormat || rv.cfg.Images == nil {
+		if rv.cfg.Images == nil {
 			return 0, nil
 		}
 		images := unpulledJobImages(v)

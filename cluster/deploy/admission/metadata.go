@@ -17,9 +17,6 @@ const metadata state.Records[manifest.Metadata] = "policy-metadata"
 
 func init() { state.Declare(metadata) }
 
-// policyRecordsFormat is the first log format with [metadata] and [policyFiles].
-const policyRecordsFormat = 9
-
 // maxMetadataRecord keeps a record within one entry of the Raft log.
 const maxMetadataRecord = 128 << 10
 
@@ -35,13 +32,10 @@ func storedMetadata(v *state.View, stack string) map[string]manifest.Metadata {
 func (p *Pipeline) publishMetadata(ctx context.Context, b *manifest.Bundle, unchanged map[string]bool) error {
 	v := p.View()
 	source, _ := v.Sources.Get(b.Source)
-	if v.Format < policyRecordsFormat || source.Value.Accepted != b.Revision {
+	if source.Value.Accepted != b.Revision {
 		return nil
 	}
-	var items []state.Item
-	if v.Format >= podsFormat {
-		items = append(podChanges(v, b), encryptedFileChanges(v, b)...)
-	}
+	items := append(podChanges(v, b), encryptedFileChanges(v, b)...)
 	for key, e := range metadata.All(v) {
 		if stack, _, _ := strings.Cut(key, "/"); !v.Stacks.Has(stack) {
 			items = append(items, state.Item{metadata.Delete(key, e.Version)})

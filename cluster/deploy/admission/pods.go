@@ -21,9 +21,6 @@ import (
 // kept out of the specs so that they never cause a deployment.
 const pods state.Records[manifest.Pod] = "pod"
 
-// podsFormat is the first log format whose nodes read [endpoints.PodRules].
-const podsFormat = 10
-
 func init() { state.Declare(pods) }
 
 // PodNamespace returns the namespace of a pod. Its spec shows that only if it uses the cluster's DNS. Until the leader

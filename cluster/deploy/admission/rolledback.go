@@ -19,9 +19,6 @@ import (
 // This file keeps the verdicts of what the stacks run, which may differ from what Git wants. Policy does not prevent an
 // automatic rollback, because that version would still run without the failed change. It is only reported.
 
-// appliedVerdictsFormat is the first log format with [state.Stack.Denial] and [state.Stack.ImageUsers].
-const appliedVerdictsFormat = 14
-
 // reviewChangedStacks reviews the stacks that have changed since its last call.
 func (p *Pipeline) reviewChangedStacks(ctx context.Context) error {
 	if p.engine.Load() == nil {
@@ -78,7 +75,7 @@ func (p *Pipeline) reviewApplied(ctx context.Context, stacks []string) error {
 // renewAppliedVerdict updates the denial and the image users of a stack, and returns the pins that it lacks.
 func (p *Pipeline) renewAppliedVerdict(ctx context.Context, engine *policy.Engine, s *state.Stack) (pins state.Item, err error) {
 	v := p.View()
-	if v.Format < appliedVerdictsFormat || s.Removing {
+	if s.Removing {
 		return nil, nil
 	}
 	spec := AppliedSpec(v, *s)
