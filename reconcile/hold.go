@@ -116,6 +116,11 @@ func (s *serviceRun) skipsHooks() bool {
 
 // lockedVolume returns a reason if a hold locks one of the slot's volumes.
 func (s *stackRun) lockedVolume(target *manifest.Service, slot int) state.Reason {
+	if name := operate.FindEjection(s.v, s.name, target); name != "" {
+		const advice = "run `gitopsctl adopt` to return with Docker's data, or stop its containers and run `gitopsctl start %s --force`"
+		return plan.Reasonf(catalog.TaskUnplaced, "%s was ejected, so Docker has this data", lookup.StackName(name)).
+			Advise(advice, lookup.StackName(name))
+	}
 	if s.v.Records.Len() == 0 || s.dry != nil {
 		return state.Reason{}
 	}

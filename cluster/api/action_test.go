@@ -12,7 +12,7 @@ func TestActionTraits(t *testing.T) {
 			OpNodeDrain, OpNodeResume, OpNodeLabel, OpNodeRemove, OpNodeConfirmGone, OpVolumeForget,
 			BackUpVolumes.Kind, RestoreVolumes.Kind, RecoverVolumes.Kind, ImportVolumes.Kind, MoveVolume.Kind,
 			CancelVolumeOperation.Kind, ChooseVolume.Kind, AcceptVolume.Kind, ResetVolume.Kind, FailOver.Kind,
-			RecoverCopy.Kind,
+			RecoverCopy.Kind, AbortEject.Kind,
 		},
 		FollowsGit: {OpResume, OpUnpin, OpRetry},
 		RunsWhilePaused: {

@@ -16,6 +16,12 @@ var (
 	// [ImageDefaults] in JSON.
 	ImportDigest = newSession[DigestImport]("POST /v1/images/pull", RoleAdmin, clusterScope,
 		"Import an image on this node from its registry, by digest")
+	// MarkPulled lets a refresh ask the registry for an imported image.
+	MarkPulled = newEndpoint[PulledImage, struct{}]("POST /v1/images/pulled", RoleAdmin, clusterScope,
+		"Record that an image which was imported on this node came from its registry")
+	// CheckHostPaths returns, for each path that policy would deny, the rule that does.
+	CheckHostPaths = newEndpoint[HostPathsQuery, map[string]string]("POST /v1/policy/host-paths", RoleAdmin, clusterScope,
+		"Check whether a stack may write to some host paths")
 	// Adopt records that Operation.Node has data for the stopped Operation.Stack, and starts the stack.
 	Adopt = newAction("adopt", RoleAdmin, clusterScope, func(op Operation, _ AdoptedData) error {
 		return op.require(op.Stack != "" && op.Node != "", "a stack and a node")
@@ -25,6 +31,19 @@ var (
 		return op.require(op.Stack != "" && op.Node != "", "a stack and a node")
 	})
 )
+
+// PulledImage is the request of [MarkPulled].
+type PulledImage struct {
+	Image string `json:"image"`
+}
+
+// HostPathsQuery is the request of [CheckHostPaths].
+type HostPathsQuery struct {
+	Source string `json:"source"`
+	Stack string `json:"stack"`
+	// Paths has the absolute paths of each service.
+	Paths map[string][]string `json:"paths"`
+}
 
 // DigestImport is the request of [ImportDigest].
 type DigestImport struct {
@@ -74,6 +93,8 @@ type Layout struct {
 	WrittenDir string         `json:"writtenDir,omitempty"`
 	// IsEjected reports whether Docker has taken over the stack, so that its data here is stale.
 	IsEjected bool `json:"ejected,omitempty"`
+	// CarriesFiles is set if the node gives a repository mount the ignored files that adopt has copied.
+	CarriesFiles bool `json:"carriesFiles,omitempty"`
 	// Current reports whether the stack has applied its newest revision. The rest is empty otherwise.
 	Current    bool                       `json:"current"`
 	DependsOn  []string                   `json:"dependsOn,omitempty"`

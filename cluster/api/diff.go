@@ -17,6 +17,8 @@ const (
 	DriftFile = "file"
 	// WantWritten is the Want of a DriftFile in a writable mount, whose changes stay.
 	WantWritten = "written"
+	// WantSeed is the Want of a DriftFile in the copy of a seed whose files have changed in Git.
+	WantSeed = "seed"
 	// DriftUnchecked is no difference: the task or stack could not be compared. Have says why.
 	DriftUnchecked = "unchecked"
 	// WantReachable is the Want of a DriftUnchecked that is due to an absent node.

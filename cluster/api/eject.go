@@ -16,7 +16,10 @@ var (
 	// RecordValuesExport adds a call of [WriteValues] for Operation.Stack to the audit trail.
 	RecordValuesExport = newAction("eject.values", RoleAdmin, clusterScope, requireEjectedStack)
 	// Eject records that Docker has the newer data of the stopped Operation.Stack. [Start] then needs Force.
+	// Operation.Revision may be the [Departure.Hold] from before the copy, which must still be in place.
 	Eject = newAction("eject", RoleAdmin, clusterScope, requireEjectedStack)
+	// AbortEject is [Start] for what a failed ejection has stopped. That ran before, so policy has no say.
+	AbortEject = newAction("eject.abort", RoleAdmin, clusterScope, requireEjectedStack, KeepsDeployed)
 )
 
 func requireEjectedStack(op Operation, _ struct{}) error {
@@ -35,6 +38,10 @@ type Departure struct {
 	HasStops bool                   `json:"hasStops,omitempty"`
 	Images   map[string]ImageExport `json:"images,omitempty"` // by Compose service, if it has ever had a container
 	Data     []DepartingData        `json:"data,omitempty"`
+	// Hold changes whenever an operator stops or starts the stack.
+	Hold string `json:"hold,omitempty"`
+	// Finished lists the services whose tasks have completed, and so should not be restarted.
+	Finished []string `json:"finished,omitempty"`
 	// Shared names, by other stack, a network or volume that it has in common with this one.
 	Shared map[string]string `json:"shared,omitempty"`
 	// Risks need the user's consent. Losses are what Compose does not do, each with what to do about it.

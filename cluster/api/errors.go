@@ -137,7 +137,8 @@ func Nearest(typed string, names []string) []string {
 	for _, n := range names {
 		low := strings.ToLower(n)
 		d := levenshtein.ComputeDistance(typed, clip.Marked(low, 100))
-		if strings.HasPrefix(low, typed) || strings.HasSuffix(low, "/"+typed) {
+		isSwap := d == 2 && slices.Equal(slices.Sorted(slices.Values([]rune(typed))), slices.Sorted(slices.Values([]rune(low))))
+		if isSwap || strings.HasPrefix(low, typed) || strings.HasSuffix(low, "/"+typed) {
 			d = min(d, 1)
 		}
 		if d <= limit {

@@ -83,7 +83,6 @@ func TestEventsReportAGap(t *testing.T) {
 	f.apply(t, slices.Concat(gc.Collect(f.View()).Items...)...)
 	for q, want := range map[EventQuery]bool{
 		{After: "1"}:                     true,
-		{After: state.EventKey(noon, 0)}: true,
 		{After: "1", Audit: true}:        false,
 		{After: "3"}:                     false,
 		{}:                               false,

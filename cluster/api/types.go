@@ -319,6 +319,8 @@ type Preview struct {
 	Listed []StackLocation `json:"listed,omitempty"`
 	// Machines has sentences that say what stays cluster-wide when a stack is listed.
 	Machines []string `json:"machines,omitempty"`
+	// InDocker names the stacks that wait for adopt. The plan leaves them out.
+	InDocker []string `json:"inDocker,omitempty"`
 	// Known lists those Problems and Findings that the deployed revision has too, in stacks that the plan leaves alone.
 	Known []manifest.Problem `json:"known,omitempty"`
 }

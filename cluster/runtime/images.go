@@ -67,6 +67,10 @@ type Image struct {
 	Config ImageConfig
 	// Imported is set if an operator imported the image with this name. Only Local sets it.
 	Imported bool
+	// WasPulled is set if Docker had pulled an imported image, so that its tag is that of the registry.
+	WasPulled bool
+	// ID is the digest of its configuration, which an import keeps. Only Local and Describe set it.
+	ID string
 }
 
 // ImageConfig is the part of an image's configuration that decides how its containers run.

@@ -100,11 +100,13 @@ func (w *Worker) MountedFiles(view *state.View, task *state.Task) (out []Mounted
 	}
 	for _, c := range comparedContainers(view, task) {
 		for _, m := range c.Mounts {
-			if m.Kind != manifest.MountContent || m.Seed || m.Digest == "" {
+			if m.Kind != manifest.MountContent || m.Digest == "" || m.Seed && !isSeedOutdated(view, task.Stack, m) {
 				continue
 			}
 			path := w.PrivateCopy(task.ID, c, m)
-			if m.Checkout {
+			if m.Seed {
+				path = w.SeedPath(view, task.Stack, m.Source)
+			} else if m.Checkout {
 				path = w.host.WorkCopies.Path(taskrun.WorkCopyKey(task.Stack, m), task.ID)
 			} else if path == "" {
 				path = w.laidOut(task.Stack, m)
@@ -115,6 +117,20 @@ func (w *Worker) MountedFiles(view *state.View, task *state.Task) (out []Mounted
 		}
 	}
 	return out
+}
+
+// isSeedOutdated reports whether a commit has changed the files of a seed, or is held for removing it.
+func isSeedOutdated(view *state.View, stack string, m manifest.Mount) bool {
+	e, _ := view.Stacks.Get(stack)
+	isHeld := slices.ContainsFunc(e.Value.Wanted.Reasons, func(why state.Reason) bool { return why.ID == catalog.DataReplaced })
+	return isHeld || len(data.SeedVersions(view, stack, m.Source)) > 1
+}
+
+// SeedPath returns where this node keeps its copy of a seed.
+func (w *Worker) SeedPath(view *state.View, stack, source string) string {
+	e, _ := view.Stacks.Get(stack)
+	vol, _ := view.Volumes.Get(state.VolumeKey(w.cfg.Node, manifest.MountContent, stack+"/"+source))
+	return volume.Dir(w.cfg.DataRoot, cmp.Or(view.AppliedRelease(&e.Value), &state.Release{}).Stack.DataRoot, vol.Value)
 }
 
 // stackOriginals are [Originals] that give each stack files of its own.
@@ -177,7 +193,7 @@ func (w *Worker) checkEdits(ctx context.Context, group *sync.WaitGroup, view *st
 		drift := map[attemptKey][]state.Drift{}
 		for key, task := range attempts {
 			for _, f := range w.MountedFiles(view, task) {
-				if ctx.Err() == nil && !f.Mount.Checkout && check.isEdited(f) { // writes to a work copy are intended
+				if ctx.Err() == nil && !f.Mount.Checkout && !f.Mount.Seed && check.isEdited(f) { // writes to those are intended
 					drift[key] = append(drift[key], state.Drift{
 						Kind: converge.DriftFile, Path: f.Mount.Target + " in " + f.Container,
 						Have: "edited on the node", Want: "as in Git",

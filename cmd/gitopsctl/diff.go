@@ -172,6 +172,8 @@ func (c *cli) writeDrift(d api.TaskDrift) {
 		what = "not corrected: not managed by gitopsd"
 	case len(d.Drift) > 0 && d.Drift[0].Kind == api.DriftFile && d.Drift[0].Want == api.WantWritten:
 		what = "written on the node; kept until a commit changes the same file"
+	case len(d.Drift) > 0 && d.Drift[0].Kind == api.DriftFile && d.Drift[0].Want == api.WantSeed:
+		what = "a seed, which commits do not change; remove `seed` to have its committed files follow Git"
 	case len(d.Drift) > 0 && d.Drift[0].Kind == api.DriftFile:
 		what = "edited on the node; `gitopsctl restart " + report.CleanLine(d.Stack+"/"+d.Service) + "` restores the files"
 	}

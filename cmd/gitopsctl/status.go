@@ -142,7 +142,8 @@ func (c *cli) writeStatus(ctx context.Context, st api.Status, stack string) erro
 	case len(st.Stacks) == 0 && len(st.Sources) == 0:
 		c.note("no stacks or sources yet; add a source with `gitopsctl source add NAME URL`")
 	default:
-		c.writeTable(stackTable(c, st.Stacks))
+		isInNote := func(s status.StackStatus) bool { return s.AwaitsAdoption && c.output != "wide" }
+		c.writeTable(stackTable(c, slices.DeleteFunc(slices.Clone(st.Stacks), isInNote)))
 	}
 	return nil
 }

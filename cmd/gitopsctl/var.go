@@ -180,8 +180,8 @@ func (c *cli) varRemoveCmd() *cobra.Command {
 	var removal api.VariableRemoval
 	cmd := &cobra.Command{
 		Use: "rm NAME...", Aliases: []string{"remove"}, Short: "Remove stored variables",
-		Long: `Remove variables. Services that use them are deployed again without them, unless they are required
-by ${NAME:?} or by strictVariables in gitops.yaml.
+		Long: `Remove variables. A stack that uses one without a default then waits for an approval. It fails if the
+variable is required by ${NAME:?} or by strictVariables in gitops.yaml.
 
 Exit codes: 0 success, 2 error.`,
 		Example: "  gitopsctl var rm --stack shop OLD_TOKEN\n  gitopsctl var rm --stack shop --env-file db.env --all",

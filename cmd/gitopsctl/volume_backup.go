@@ -69,7 +69,7 @@ func (c *cli) findBackups(ctx context.Context, target string) ([]api.VolumeBacku
 }
 
 func (c *cli) volumeBackupCmd() *cobra.Command {
-	return &cobra.Command{
+	cmd := &cobra.Command{
 		Use:   "backup TARGET",
 		Short: "Back up volumes now",
 		Long: `Take a snapshot with the consistency of the backup policy, and apply its retention.` +
@@ -94,6 +94,7 @@ func (c *cli) volumeBackupCmd() *cobra.Command {
 				selection))
 		},
 	}
+	return c.withAll(cmd, func(err error) bool { return errors.Is(err, errNoBackup) })
 }
 
 func (c *cli) volumeSnapshotsCmd() *cobra.Command {

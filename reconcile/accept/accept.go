@@ -151,6 +151,7 @@ type acceptance struct {
 	owners  map[string]volumeOwner // by volume name
 	changed []*manifest.Stack
 	renames []hold
+	found map[string][]manifest.MissingInput // by stack
 	claims  *routes.Claims
 }
 
@@ -213,7 +214,7 @@ func (a *acceptance) markAccepted(src *state.Source) {
 	if src.Approved != src.Accepted.Commit { // an approval does not cover a later return to that commit
 		src.Approved = ""
 	}
-	if a.in.Compared {
+	if a.in.Compared && a.recordsInputs() {
 		src.Reading = max(src.Reading, compat.Reading)
 	}
 }

@@ -66,7 +66,7 @@ func seedNotices(next, previous *manifest.Stack, reported []manifest.Problem) (n
 		}
 		for container, target := range manifest.ChangedSeeds(was, &next.Services[i]) {
 			message := "the seed of " + target + " changed, which has no effect on existing copies; " +
-				"edit the copy, or remove x-gitops seed to follow the repository's files"
+				"remove the seed to have the committed files follow Git; the other files stay"
 			notices = append(notices, compat.NoticeAt(next, container, ".mounts["+target+"]", seedChangedRule, message))
 		}
 	}

@@ -49,6 +49,7 @@ func MountChanges(v *state.View, b *manifest.Bundle, stacks []*manifest.Stack) (
 		for _, start := range a.emptyStarts(stack) {
 			changes = append(changes, start.Change)
 		}
+		changes = append(changes, removedSeeds(v, stack)...)
 	}
 	return changes
 }

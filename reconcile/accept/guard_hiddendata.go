@@ -21,7 +21,8 @@ func (a *acceptance) checkHiddenData() []hold {
 		for _, svc := range next.Services {
 			for _, c := range svc.Containers {
 				for _, m := range c.Mounts {
-					if m.Kind == manifest.MountContent && a.hidesData(applied, c.Name, m) && !a.returnsToWorkCopy(next.Name, m) {
+					isFormerSeed := data.ReplacesSeed(a.v, state.ServiceKey(next.Name, svc.Name), m) // see checkRemovedSeeds
+					if m.Kind == manifest.MountContent && !isFormerSeed && a.hidesData(applied, c.Name, m) && !a.returnsToWorkCopy(next.Name, m) {
 						found.add(m.Target+" in "+state.ServiceKey(next.Name, svc.Name), "")
 					}
 				}

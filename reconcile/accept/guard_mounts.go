@@ -9,7 +9,7 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// This file holds a stack that gives data a second writer, a replica no data, or a read-only mount no files.
+// This file holds a stack that gives data a second writer, or a replica no data.
 
 // holdUpdates is holdEach for the container paths that find returns for a service and its predecessor.
 func (a *acceptance) holdUpdates(id, format string, find func(old, next data.User) []string) []hold {
@@ -87,33 +87,3 @@ func (a *acceptance) mayGetSecondReplica(old data.User, next *manifest.Service) 
 	return replicas <= 1
 }
 
-// checkMissingSources holds each stack in which a read-only mount of repository files would become an empty directory.
-func (a *acceptance) checkMissingSources() []hold {
-	const format = "a read-only mount would be empty, because the commit has no files at %s: " +
-		"correct the mount's path, or restore the files"
-	return a.holdUpdates(catalog.DataSourceMissing, format, func(old, next data.User) (paths []string) {
-		for container, m := range data.LocalMounts(next.Declarations, next.Spec) {
-			c := old.Spec.Container(container)
-			if container == next.Spec.Main().Name {
-				c = old.Spec.Main()
-			}
-			if m.Kind != manifest.MountData || !m.ReadOnly || c == nil {
-				continue
-			}
-			was := data.MountAt(c, m.Target)
-			if was != nil && was.Kind == manifest.MountContent && !was.Seed && !hasWriter(next.Declarations, m) {
-				paths = append(paths, m.Source+" for "+m.Target)
-			}
-		}
-		return paths
-	})
-}
-
-// hasWriter reports whether a service of the stack can fill a read-only mount.
-func hasWriter(stack *manifest.Stack, m manifest.Mount) bool {
-	m.ReadOnly = false
-	read, _ := data.MountOf(stack, "", m)
-	return slices.ContainsFunc(stack.Services, func(s manifest.Service) bool {
-		return slices.ContainsFunc(data.Mounts(stack, &s, nil), read.Overlaps)
-	})
-}

@@ -30,6 +30,42 @@ func (a *acceptance) checkRenames() []hold {
 	return holds
 }
 
+// checkLeftVariables holds each removed stack whose new name lacks a variable that is stored for it, with that name.
+func (a *acceptance) checkLeftVariables() (holds []hold) {
+	const format = "stack %s appears to be renamed to %s, which lacks the stored %s: run `gitopsctl var import .` in " +
+		"the checkout, or keep the old name with `name: %[1]s`"
+	for _, name := range a.gone {
+		old, stored := &a.v.Stacks.Ref(name).Value, storedVariables(a.v, a.in.Source, name)
+		if old.Applied == nil || len(stored) == 0 {
+			continue
+		}
+		for _, newName := range a.revision.NewNames(old) {
+			has := storedVariables(a.v, a.in.Source, newName)
+			left := slices.DeleteFunc(slices.Clone(stored), func(variable string) bool { return slices.Contains(has, variable) })
+			if next := a.revision.Rendered(newName); len(left) > 0 && next != nil && !a.wasAccepted(next) {
+				why := plan.Reasonf(catalog.StackRenamed, format, name, newName, state.ListSome(left))
+				holds = append(holds, hold{why: why, stacks: []string{name, newName}, isAboutInputs: true})
+			}
+		}
+	}
+	return holds
+}
+
+// storedVariables returns the names of the variables that are stored for a stack, in any of its env files.
+func storedVariables(v *state.View, source, stack string) (names []string) {
+	for _, e := range state.VariableListings.All(v) {
+		if set := e.Value; set.Source == source && set.Stack == stack && !set.Preview && set.From == "" {
+			for _, variable := range set.Variables {
+				if !variable.Plain || variable.Value != "" {
+					names = append(names, variable.Name)
+				}
+			}
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
 // checkRename returns a hold whose first stack is the removed one. It has no stacks if no data is lost.
 func (a *acceptance) checkRename(old *state.Stack, volumes []state.Volume) (h hold) {
 	if len(volumes) == 0 {

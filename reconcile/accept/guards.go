@@ -45,7 +45,7 @@ func (a *acceptance) approvals() (reasons []state.Reason, byStack map[string][]h
 	var shown []hold
 	listed := 0
 	for _, h := range holds {
-		if a.isShown(h) {
+		if a.needsOwnApproval(h) {
 			shown = append(shown, h)
 		} else if listed++; listed <= maxListedHolds {
 			reasons = append(reasons, adviseApproval(h.why, a.in.Source, a.in.Bundle.Revision))
@@ -69,7 +69,8 @@ func (a *acceptance) revisionReasons() (reasons []state.Reason) {
 		reasons = append(reasons, why.Advise("run `gitopsctl source set %s %s`; "+ifIntended, a.in.Source, flags, approve))
 	}
 	if a.src.Accepted.Commit == "" && !a.src.Yes {
-		why := plan.Reasonf(catalog.SourceFirst, "the first revision of a new source needs approval: "+afterReview, approve)
+		why := plan.Reasonf(catalog.SourceFirst, "the first revision of a new source needs approval: "+afterReview+
+			", or `gitopsctl adopt` if its projects run in Docker", approve)
 		reasons = append(reasons, why)
 	}
 	if why, holds := a.checkRewind(); holds {

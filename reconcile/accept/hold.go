@@ -18,13 +18,17 @@ import (
 type hold struct {
 	why    state.Reason // without the approve command
 	stacks []string
+	// isAboutInputs is set if the first approval of a source does not cover it. That one comes before any value is stored.
+	isAboutInputs bool
 }
 
 // stackGuards find the holds of a revision. They are reported in this order.
 var stackGuards = []func(a *acceptance) []hold{
 	(*acceptance).checkRenames,
+	(*acceptance).checkLeftVariables,
 	(*acceptance).checkUnlisted,
 	(*acceptance).checkHiddenData,
+	(*acceptance).checkRemovedSeeds,
 	(*acceptance).checkEmptyStarts,
 	(*acceptance).checkUnknownData,
 	(*acceptance).checkSplitData,
@@ -33,7 +37,7 @@ var stackGuards = []func(a *acceptance) []hold{
 	(*acceptance).checkSecondReplicas,
 	(*acceptance).checkCopiedWriters,
 	(*acceptance).checkEmptyReplicas,
-	(*acceptance).checkMissingSources,
+	(*acceptance).checkMissingInputs,
 	(*acceptance).checkGeneratedValues,
 	(*acceptance).checkTakenPorts,
 	(*acceptance).checkTakenNames,
@@ -64,7 +68,7 @@ func (a *acceptance) holdEach(id, format string, find func(next *manifest.Stack,
 	for _, next := range a.changedStacks() {
 		found := findings{stacks: []string{next.Name}}
 		if find(next, &found); len(found.texts) > 0 {
-			holds = append(holds, hold{plan.Reasonf(id, format, state.ListSome(slices.Compact(found.texts))), found.stacks})
+			holds = append(holds, hold{why: plan.Reasonf(id, format, state.ListSome(slices.Compact(found.texts))), stacks: found.stacks})
 		}
 	}
 	return holds
@@ -109,7 +113,7 @@ func (a *acceptance) findHolds() (holds []hold) {
 	coversNewHolds := a.isApproved() && isAwaitingAcceptance
 	listed := 0
 	return slices.DeleteFunc(holds, func(h hold) bool {
-		if a.isShown(h) {
+		if a.needsOwnApproval(h) {
 			return a.isHoldApproved(h)
 		}
 		listed++
@@ -123,6 +127,11 @@ func (a *acceptance) shows(stack string, why state.Reason) bool {
 	return e.Value.Wanted.IsHeld() && slices.ContainsFunc(e.Value.Wanted.Reasons, func(shown state.Reason) bool {
 		return shown.SameAs(adviseApproval(why, stack, e.Value.Wanted.Revision))
 	})
+}
+
+// needsOwnApproval reports whether only the approval of one of its stacks ends a hold.
+func (a *acceptance) needsOwnApproval(h hold) bool {
+	return h.isAboutInputs && a.src.Accepted.Commit == "" || a.isShown(h)
 }
 
 // isShown reports whether a stack already waits for a hold.

@@ -10,14 +10,17 @@ import (
 
 // Reading numbers the ways in which releases have rendered files. A release that renders the same files to other
 // services must raise it. See [state.Source.Reading].
-const Reading = 5
+const Reading = 6
+
+// InputsReading is the first reading that has recorded what each stack lacks.
+const InputsReading = 6
 
 // closedExposuresReading is the first reading in which private exposures need allowFrom.
 const closedExposuresReading = 1
 
 // composeReading is the last reading that changed what Compose files become. Later corrections, such as the order of
 // a service that writes to a repository mount, restart nothing and must apply without a commit. Reading 5 also
-// changed the stacks that use GITOPS_COMMIT.
+// changed the stacks that use GITOPS_COMMIT, and reading 6 those with an unset $PWD as a default.
 const composeReading = 1
 
 // KeepDeployed returns the bundle with the deployed version of each stack that only an upgrade of gitopsd would change.
@@ -43,7 +46,8 @@ func KeepDeployed(v *state.View, b *manifest.Bundle, isFirst bool) *manifest.Bun
 		}
 		i := slices.IndexFunc(b.Stacks, func(s manifest.Stack) bool { return s.Name == found.Name })
 		isCompose := i >= 0 && b.Stacks[i].Format == ""
-		if held == "" && isCompose && src.Value.Reading >= composeReading && !found.UsesCommit {
+		hadUnset := slices.ContainsFunc(old.Wanted.Problems, func(p manifest.Problem) bool { return p.Rule == "variable-unset" })
+		if held == "" && isCompose && src.Value.Reading >= composeReading && !found.UsesCommit && !hadUnset {
 			continue
 		}
 		notice := manifest.Problem{Severity: manifest.Notice, Rule: manifest.RuleKept, Stack: found.Name, Message: keptText}

@@ -19,13 +19,16 @@ type MountChange struct {
 	HostPath string `json:"hostPath,omitempty"`
 	// IsNewPGDATA says that the mount stays, and PostgreSQL now looks for its data at Target.
 	IsNewPGDATA bool `json:"isNewPgdata,omitempty"`
+	// Committed is the digest of the files in Git that replace those of a seed. Only a program's edit is then lost.
+	Committed string `json:"committed,omitempty"`
 }
 
 // MountFinding is what a node finds for a [MountChange].
 type MountFinding struct {
 	KeepsFiles bool   `json:"keepsFiles,omitempty"` // no files are left behind
 	InUse      string `json:"inUse,omitempty"`      // the path on the node that the service has now
-	// NewerFile is the newest file there that was written after the files at the new host path.
+	// NewerFile is the newest file there that was written after the files at the new host path. For a seed, it is one
+	// that a program has edited.
 	NewerFile string `json:"newerFile,omitempty"`
 }
 

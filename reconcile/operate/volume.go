@@ -73,7 +73,7 @@ func ChooseVolume(v *state.View, id string, now plan.Now, simulate forecast.Simu
 // lockOf returns the reason of a hold that locks a volume, or "".
 func lockOf(v *state.View, id string) string {
 	for _, hold := range state.Holds.All(v) {
-		if slices.Contains(hold.Value.Volumes, id) {
+		if !hold.Value.IsEjected && slices.Contains(hold.Value.Volumes, id) {
 			return hold.Value.Reason.Message
 		}
 	}

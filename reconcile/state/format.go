@@ -19,12 +19,15 @@ package state
 //	12 polled sites, local stops, jobs before a refresh
 //	13 refreshes as releases, weighted routes, image checks of jobs
 //	14 incidents, checks of commits, ejected stacks, settings of sources
-//	15 unreleased
+//	15 unreleased: missing inputs, the programs of ejected stacks
 const Format = 15
 
 // OldestPeerFormat is the oldest log format whose agents may run beside this build. While the log is older, the leader
 // waits for them to be upgraded. Stored data of every format still opens.
 const OldestPeerFormat = 14
+
+// InputsFormat is the first log format with [Stack.Lacks].
+const InputsFormat = 15
 
 // A node also runs under an older leader, so its worker and its status still ask for these formats. Each is the first
 // with what its comment names.

@@ -17,10 +17,23 @@ const Holds Records[Hold] = "hold"
 // runs only when no hold covers it.
 func HoldName(stack, owner string) string { return stack + "/" + owner }
 
-// IsEjected reports whether Docker has taken over a stack. Starting any of its services ends that.
+// IsEjected reports whether Docker has taken over a stack. That outlasts its removal from Git.
 func (v *View) IsEjected(stack string) bool {
 	for _, hold := range Holds.Below(v, stack+"/") {
 		if hold.Value.IsEjected {
+			return true
+		}
+	}
+	return false
+}
+
+// NotAdopted is the reason for which adopt stops the stacks whose projects run in Docker.
+const NotAdopted = "not adopted from Docker yet"
+
+// AwaitsAdoption reports whether adopt has stopped a stack, and has not started it.
+func (v *View) AwaitsAdoption(stack string) bool {
+	for _, hold := range Holds.Below(v, stack+"/") {
+		if len(hold.Value.Targets) == 0 && strings.HasSuffix(hold.Value.Reason.Message, "("+NotAdopted+")") {
 			return true
 		}
 	}
@@ -43,6 +56,8 @@ type Hold struct {
 	Backup string `json:"backup,omitempty" since:"12"`
 	// IsEjected is set if Docker has taken over the stack, so that its data here is stale.
 	IsEjected bool `json:"ejected,omitempty" since:"14"`
+	// Writers are the programs that Docker runs on the host paths of an ejected stack.
+	Writers []HoldWriter `json:"writers,omitempty" since:"15"`
 
 	sparesRunning bool // the targets are unreadable, or their node stops them
 }
@@ -68,6 +83,13 @@ func (h *Hold) Salvage(v *View, name string, data []byte) {
 			}
 		}
 	}
+}
+
+// HoldWriter is a program that writes to a host path.
+type HoldWriter struct {
+	Node    string `json:"node"`
+	Path    string `json:"path"`
+	Program string `json:"program"` // a hash
 }
 
 // HoldTarget selects the tasks of a service that a hold stops. The others keep running.

@@ -158,6 +158,8 @@ type Stack struct {
 	RolledBackImages []Refresh `json:"rolledBackImages,omitempty" since:"13"`
 	// Denial says why the current policy denies the applied release, whatever Git wants by now.
 	Denial *Reason `json:"denial,omitempty" since:"14"`
+	// Lacks has the inputs without which the newest accepted release starts. They hold no later one.
+	Lacks []manifest.MissingInput `json:"lacks,omitempty" since:"15"`
 	// ImageUsers has the default user of each image that policy has read for the wanted, applied and stable
 	// releases. The key is the digest, followed by the platform if the container names one.
 	ImageUsers map[string]string `json:"imageUsers,omitempty" since:"14"`

@@ -77,6 +77,9 @@ type StackStatus struct {
 	Services  []ServiceStatus    `json:"services"`
 	Suspended bool               `json:"suspended,omitempty"`
 	Removing  bool               `json:"removing,omitempty"`
+	// AwaitsAdoption is set while its project still runs in Docker, and Ejected once Docker has taken it over.
+	AwaitsAdoption bool `json:"awaitsAdoption,omitempty"`
+	Ejected bool `json:"ejected,omitempty"`
 	// Undecided is set between the acceptance of a change and the first decision about it.
 	Undecided bool `json:"undecided,omitempty"`
 	// Node is the name of the node for which the stack is listed.
@@ -216,6 +219,7 @@ func OfStack(v *state.View, name string) (StackStatus, bool) {
 		Suspended:        s.Suspended != nil || deployment.SuspendedInGit(s.Wanted),
 		DeniedAsDeployed: deployment.IsDeniedAsWanted(s),
 	}
+	st.AwaitsAdoption, st.Ejected = v.AwaitsAdoption(name), v.IsEjected(name)
 	st.ChangedAt = s.Wanted.Revision.Commit
 	if latest.Kind == state.RolledBack {
 		st.StillNew = findStillNew(v, s, rel)

@@ -252,6 +252,7 @@ func (c *converter) hashContext(service, dir string, ignoreFiles ...string) stri
 		c.Add(manifest.Warn, p.Rule, pos, service, "the build context lacks %s: %s", p.File, p.Message)
 	}
 	for _, file := range slices.DeleteFunc(c.storedFilesIn(dir), isIgnored) {
+		c.Lack(manifest.InputBuildEnv, file)
 		c.Add(manifest.Warn, manifest.RuleEnvAbsent, pos, service, "the build context lacks the values stored for %s; pass "+
 			"plain ones under build.args and others under build.secrets, or list the file in .dockerignore", file)
 	}

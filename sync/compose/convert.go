@@ -88,6 +88,8 @@ func (c *converter) convertStack() bool {
 	c.CheckScrapeLabels()
 	c.declareSubnets()
 	c.checkSeeds()
+	c.recordUnsetVariables()
+	c.recordComposeGaps()
 	sealer := stackvalues.Sealer{
 		Resolver: c.Resolver, Out: c.Out, Blobs: c.blobs, KeepEncrypted: c.plan.Entry.KeepEncrypted,
 		SecretFile: func(key string) (string, bool) { return c.Tree.Rel(c.project.Secrets[key].File) },

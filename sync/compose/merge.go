@@ -30,8 +30,8 @@ func (s *scanner) mergeFiles(ctx context.Context, in *render.Input, name string,
 		}
 	}()
 	details := types.ConfigDetails{WorkingDir: s.Tree.Abs(p.Dir), Environment: maps.Clone(vars.Values)}
-	for _, f := range p.Files {
-		details.ConfigFiles = append(details.ConfigFiles, types.ConfigFile{Filename: s.Tree.Abs(f)})
+	for _, u := range s.tops {
+		details.ConfigFiles = append(details.ConfigFiles, types.ConfigFile{Filename: s.Tree.Abs(u.file)})
 	}
 	var unknown []loader.UnsupportedAttribute
 	configure := func(o *loader.Options) {

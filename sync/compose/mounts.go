@@ -301,10 +301,6 @@ func (c *converter) bind(in types.ServiceConfig, v types.ServiceVolumeConfig, m 
 		c.Add(manifest.Warn, p.Rule, pos, in.Name, "the mount at %s lacks %s: %s", m.Target, p.File, p.Message)
 	}
 	seed = seed || slices.ContainsFunc(c.plan.Entry.Seed, func(s string) bool { return path.Clean(s) == fromStack })
-	if c.Needs != nil && !seed && !v.ReadOnly && got.IsDir && !got.OnlyPlaceholders && name != c.plan.Dir &&
-		manifest.IsWithin(name, c.plan.Dir) && c.Tree.HasIgnoredFiles(name) {
-		c.Needs.Seeds[fromStack] = true
-	}
 	if !c.Charge(diag.Weight{Bytes: len(got.Blobs)}, pos) {
 		return m, false
 	}
@@ -384,10 +380,14 @@ func (c *converter) data(in types.ServiceConfig, m manifest.Mount, name string, 
 		return bound, true
 	}
 	isLikeFile := slices.Contains(configEndings, path.Ext(name)) || slices.Contains(configEndings, path.Ext(m.Target))
-	if isLikeFile && !c.Tree.IsIgnoredByGit(path.Join(c.plan.Dir, name)) {
-		c.Add(manifest.Notice, "data-like-file", pos, in.Name,
-			"%s looks like a file but is not in the repository, so %s starts as an empty directory; commit the file",
-			name, m.Target)
+	inRepository := path.Join(c.plan.Dir, name)
+	if _, absent := c.Tree.Stat(inRepository); isLikeFile && absent != nil && !c.dirs[inRepository] {
+		c.Lack(manifest.InputFile, kept(name))
+		if !c.Tree.IsIgnoredByGit(inRepository) { // after an adoption, the node may have an ignored one
+			c.Add(manifest.Notice, "data-like-file", pos, in.Name,
+				"%s looks like a file but is not in the repository, so %s starts as an empty directory; commit the file",
+				name, m.Target)
+		}
 	}
 	m.Kind, m.Source = manifest.MountData, kept(name)
 	if m.Source != name {
@@ -492,6 +492,11 @@ func (c *converter) config(service string, use types.ServiceConfigObjConfig) (ma
 		got, err := c.Tree.Content(name)
 		if err == nil && got.IsDir {
 			err = fmt.Errorf("%s is a directory, not a file", name)
+		}
+		if errors.Is(err, fs.ErrNotExist) {
+			c.Errorf("file-missing", at, "file %s is not in the repository; commit it or correct the path, or set external: true "+
+				"and run `gitopsctl secret set config.%s < %[1]s`", name, use.Source)
+			return m, false
 		}
 		if err != nil {
 			c.Unreadable(name, err, at)

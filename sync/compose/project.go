@@ -178,8 +178,8 @@ func (c *stackReader) expandedName(values map[string]string) string {
 	for _, file := range slices.Backward(c.plan.Files) {
 		data, _ := c.scanner.Tree.Read(file) // the scan reports the error
 		if written, _ := topName(data); written != "" {
-			if name, _ := variables.New(values).Expand(written, manifest.Pos{}); settings.IsStackName(name) {
-				return name
+			if name, _ := variables.New(values).Expand(written, manifest.Pos{}); settings.IsStackName(projectName(name)) {
+				return projectName(name)
 			}
 			break
 		}

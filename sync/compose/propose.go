@@ -24,7 +24,6 @@ type ProposedStack struct {
 	Path     string   // relative to gitops.yaml
 	Files    []string // relative to Path; empty if discovery selects them
 	EnvFiles []string
-	Seeds    []string
 	Profiles []string
 	// Exclude is the directory of an overlay that discovery would take for a stack.
 	Exclude string
@@ -325,7 +324,7 @@ func (l proposer) entriesFor(all []*proposal) []ProposedStack {
 		project := settings.NormalizeName(l.proposedName(p, isAlone))
 		name := uniqueName(project, dir, taken)
 		entry := ProposedStack{Path: relativeTo(l.Base(), dir), EnvFiles: l.proposedEnvFiles(p), Disabled: p.disabled}
-		entry.Seeds, entry.Exclude = p.Survey.Seeds, p.exclude
+		entry.Exclude = p.exclude
 		if !p.isDiscovered || name != p.Found.Name {
 			entry.Name = name
 		}

@@ -129,7 +129,7 @@ func (c *stackReader) nameFromText() {
 			continue
 		}
 		if name, line := topName(data); name != "" && !strings.Contains(name, "$") {
-			r.Found.Name, r.NamePos = name, manifest.Pos{File: f, Line: line}
+			r.Found.Name, r.NamePos = projectName(name), manifest.Pos{File: f, Line: line}
 		}
 	}
 	if len(r.Found.Name) > settings.MaxNameLength { // it is refused later, but still reaches the Raft log
@@ -145,7 +145,7 @@ func (c *stackReader) nameFromYAML() bool {
 	r := c.result
 	for _, u := range c.scanner.tops {
 		if n := yamlfile.Child(u.root, "name"); c.plan.Name == "" && n != nil && u.text(n) != "" {
-			r.Found.Name, r.NamePos = u.text(n), u.pos(n)
+			r.Found.Name, r.NamePos = projectName(u.text(n)), u.pos(n)
 		}
 	}
 	name := r.Found.Name
@@ -159,4 +159,9 @@ func (c *stackReader) nameFromYAML() bool {
 			"digits, - and _, starting with a letter or digit", name, settings.MaxNameLength),
 	})
 	return false
+}
+
+// projectName returns the name that Compose makes of a top-level name. One that has no such form is refused later.
+func projectName(written string) string {
+	return cmp.Or(loader.NormalizeProjectName(written), written)
 }

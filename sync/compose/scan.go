@@ -28,6 +28,7 @@ type scanner struct {
 
 	homes map[string]string // data path of each mount source with ~ or outside the repository, by its expansion in compose-go
 	hosts map[string]bool   // absolute mount sources, as they are written
+	dirs map[string]bool // repository paths that a mount marks as a directory, by a trailing slash
 	ports int               // published by all services, including inherited ones
 	full  bool              // the limit of files was reported
 }
@@ -35,7 +36,7 @@ type scanner struct {
 func newScanner(values *stackvalues.Resolver) *scanner {
 	return &scanner{
 		Resolver: values, known: map[string]*unit{}, reads: map[string]bool{},
-		homes: map[string]string{}, hosts: map[string]bool{},
+		homes: map[string]string{}, hosts: map[string]bool{}, dirs: map[string]bool{},
 	}
 }
 
@@ -108,6 +109,9 @@ func (s *scanner) visit(file, base string, vars *variables.Set, trail []string, 
 	}
 	root, f := yamlfile.Parse(data)
 	if f == nil && root == nil {
+		if isOverride := len(s.tops) > 0 && by == (manifest.Pos{File: file}); isOverride {
+			return nil
+		}
 		f = diag.Faultf(0, "yaml-empty", "the file is empty; add services or remove the file")
 	}
 	if f != nil {

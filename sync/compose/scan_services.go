@@ -170,6 +170,9 @@ func (s *scanner) checkVolume(u *unit, service string, v *yaml.Node) {
 		s.Add(manifest.Error, "path-outside", u.pos(v), service, "mount source %s is outside the repository; use an absolute "+
 			"path for a host directory, or set `vars: {%s: %s=/HOST/PATH}` in gitops.yaml", source, HostPathsVariable, name)
 	default:
+		if strings.HasSuffix(source, "/") {
+			s.dirs[path.Join(u.base, source)] = true
+		}
 		if _, err := s.Tree.Resolve(path.Join(u.base, source)); errors.Is(err, checkout.ErrOutside) {
 			s.Add(manifest.Error, "path-outside", u.pos(v), service,
 				"mount source %s is outside the repository; use an absolute path for a host directory", source)

@@ -44,3 +44,32 @@ func envFileAbove(t *checkout.Tree, dir, variable string) string {
 	}
 	return ""
 }
+
+// recordUnsetVariables records the variables that become empty in what the stack runs. That leaves out disabled services
+// and the top-level extensions, whose anchors count where they are used.
+func (c *converter) recordUnsetVariables() {
+	if len(c.vars.Unset) == 0 {
+		return
+	}
+	used := variables.New(nil)
+	for _, u := range c.units {
+		vars := used.WithValues(u.vars.Values)
+		expand := func(n *yaml.Node) { _, _ = vars.Expand(n.Value, u.pos(n)) } // substituteAll reports errors
+		for _, kv := range u.services() {
+			if _, isDisabled := c.project.DisabledServices[kv[0].Value]; u.extended[kv[0].Value] || u.isWhole && !isDisabled {
+				forEachInterpolated(kv[1], expand)
+			}
+		}
+		for _, kv := range yamlfile.Pairs(u.root) {
+			isAnchors := strings.HasPrefix(kv[0].Value, "x-") && kv[0].Value != extension.Key
+			if u.isWhole && kv[0].Value != "services" && !isAnchors {
+				forEachInterpolated(kv[1], expand)
+			}
+		}
+	}
+	for _, name := range variables.SortedNames(used.Unset) {
+		if !used.HasDefault[name] {
+			c.Lack(manifest.InputVariable, name)
+		}
+	}
+}

@@ -75,6 +75,7 @@ func (l *loader) readSubstituted(o *object, result renderer.Substituted, post *p
 			severity, effect = manifest.Error, ""
 		}
 		l.reportUnset(o, severity, name, effect)
+		l.in.Values.Lack(manifest.InputVariable, name)
 	}
 	if len(result.Collections) > 0 && o.kind == "HelmRelease" {
 		l.refuseDeciding(o.top().pos(), result.Collections, "it is a list or a mapping in the values of "+o.String())

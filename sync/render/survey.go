@@ -31,8 +31,6 @@ type StackSurvey struct {
 	Missing      []MissingVariable
 	MissingFiles []string // required env files that do not exist, as in [manifest.VariableScope]
 
-	// Seeds are the writable mounts of directories that have both committed and ignored files.
-	Seeds []string
 	// SecretFiles has the repository path of each secret's ignored file, by the secret's name.
 	SecretFiles map[string]string
 }
@@ -155,7 +153,7 @@ func exampleValue(reader Reader, variable, field string, n int) string {
 
 func (s *StackSurvey) finish(r *Rendering, needs *stackvalues.Needs) {
 	r.Survey, s.Stack, s.Problems = s, r.Stack, r.Problems
-	s.Seeds, s.SecretFiles = slices.Sorted(maps.Keys(needs.Seeds)), needs.SecretFiles
+	s.SecretFiles = needs.SecretFiles
 	for i := range s.Missing {
 		s.Missing[i].Plain = needs.Fields[s.Missing[i].Name] != ""
 	}

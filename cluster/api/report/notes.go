@@ -18,6 +18,9 @@ func notesOf(p api.Preview) (notes []string) {
 	}
 	notes = append(notes, p.Checkpoints...)
 	notes = append(notes, p.Machines...)
+	if len(p.InDocker) > 0 {
+		notes = append(notes, "Left out until you run `gitopsctl adopt`: "+state.ListSome(p.InDocker)+".")
+	}
 	if len(p.Known) > 0 {
 		notes = append(notes, state.Count(len(p.Known), "earlier message")+" about unchanged stacks: see `gitopsctl plan -o wide`.")
 	}

@@ -127,7 +127,7 @@ func MountRoutes(host feature.Host) []api.Route {
 // stacksWithNewMounts spares most commits the search for changes. It leaves out the stacks that policy denies.
 func stacksWithNewMounts(v *state.View, b *manifest.Bundle, reviews map[string]accept.Review) (stacks []*manifest.Stack) {
 	isSameMount := func(a, b manifest.Mount) bool {
-		return a.Kind == b.Kind && a.Source == b.Source && a.Target == b.Target
+		return a.Kind == b.Kind && a.Source == b.Source && a.Target == b.Target && a.Seed == b.Seed
 	}
 	isSame := func(a, b manifest.Container) bool {
 		return slices.EqualFunc(a.Mounts, b.Mounts, isSameMount) && a.Env["PGDATA"] == b.Env["PGDATA"]
@@ -171,6 +171,9 @@ func inspect(ctx context.Context, host feature.Host, in api.MountChanges) ([]dat
 func inspectChange(ctx context.Context, host feature.Host, source string, change data.MountChange) data.MountFinding {
 	v := host.View()
 	e, _ := v.Volumes.Get(state.VolumeKey(host.ID, change.Kind, change.Volume))
+	if change.Committed != "" {
+		return inspectSeed(ctx, host, e.Value, change.Committed)
+	}
 	dir := locate(v, e.Value)
 	if dir == "" || !staysInside(dir, change.Below) {
 		return data.MountFinding{}

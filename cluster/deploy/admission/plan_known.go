@@ -26,3 +26,17 @@ func knownProblems(v *state.View, p api.Preview) (known []manifest.Problem) {
 	}
 	return known
 }
+
+// withoutUnadopted leaves out the stacks that wait for adopt, because they start nothing, and sums up the rest.
+func withoutUnadopted(v *state.View, p api.Preview) api.Preview {
+	p.InDocker = slices.DeleteFunc(control.Keys(v.Stacks), func(name string) bool {
+		return v.Stacks.Ref(name).Value.Source != p.Source || !v.AwaitsAdoption(name)
+	})
+	isLeftOut := func(problem manifest.Problem) bool { return slices.Contains(p.InDocker, problem.Stack) }
+	p.Problems = slices.DeleteFunc(slices.Clone(p.Problems), isLeftOut)
+	p.Findings = slices.DeleteFunc(slices.Clone(p.Findings), isLeftOut)
+	p.Data = slices.DeleteFunc(slices.Clone(p.Data), func(d api.DataNote) bool { return slices.Contains(p.InDocker, d.Stack) })
+	p.Steps = slices.DeleteFunc(slices.Clone(p.Steps), func(s plan.Step) bool { return slices.Contains(p.InDocker, s.Stack) })
+	p.Summary = api.Summarize(p.Steps)
+	return p
+}

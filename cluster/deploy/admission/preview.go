@@ -47,7 +47,7 @@ func (rv *Reviewer) PlanBundle(ctx context.Context, b *manifest.Bundle) (api.Pre
 	p, err := rv.preview(ctx, loaded)
 	if err == nil {
 		p.Steps = append(p.Steps, uncomparedSteps(rv.View(), loaded.Bundle, p.Steps)...)
-		p.Summary = api.Summarize(p.Steps)
+		p = withoutUnadopted(rv.View(), p)
 	}
 	return p, err
 }
@@ -176,6 +176,7 @@ func (rv *Reviewer) preview(ctx context.Context, loaded *Loaded) (api.Preview, e
 			out.Hardening = append(out.Hardening, api.Hardening{Stack: st.Name, Applied: a})
 		}
 	}
+	out = withoutUnadopted(v, out)
 	out.Known = knownProblems(v, out)
 	return out, nil
 }

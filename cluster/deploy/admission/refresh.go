@@ -71,7 +71,7 @@ func (rv *Reviewer) ResolveImages(
 	return resolved, nil
 }
 
-// resolveImage resolves a tag in the order that workers use: an imported image, the registry, then
+// resolveImage resolves a tag in this order: an import that Docker had not pulled, the registry, then
 // other nodes. Unlike a worker it does not fall back to an earlier pull, which would hide a failure.
 func (rv *Reviewer) resolveImage(ctx context.Context, ref images.Ref, needsUser bool) (imageInfo, error) {
 	always, never := ref.PullPolicy == manifest.PullAlways, ref.PullPolicy == manifest.PullNever
@@ -80,11 +80,14 @@ func (rv *Reviewer) resolveImage(ctx context.Context, ref images.Ref, needsUser 
 		img, err = runtime.ScratchImage(ctx, rv.cfg.Images)
 	}
 	isLocal := err == nil
-	if preferLocal := never || (img.Imported && !always); !preferLocal {
+	if local := img; !never && !isOnlyImported(local, ref) {
 		// Leave time for the peers if the registry hangs.
 		registryCtx, cancel := context.WithTimeout(ctx, lookupTimeout*3/4)
 		defer cancel()
 		img, err = rv.cfg.Images.Describe(registryCtx, ref.Image, ref.Platform)
+		if err == nil && local.WasPulled && !always && img.ID == local.ID { // the import has changed its digest
+			img = local
+		}
 	}
 	mayUsePeers := !always && !isLocal && rv.cfg.PeerImages != nil
 	if err == nil || !mayUsePeers {
@@ -98,4 +101,19 @@ func (rv *Reviewer) resolveImage(ctx context.Context, ref images.Ref, needsUser 
 		return imageInfo{}, errors.New("policy must inspect it, but only other nodes have it; import it on the leader")
 	}
 	return imageInfo{digest: digest}, nil
+}
+
+func isOnlyImported(local runtime.Image, ref images.Ref) bool {
+	return local.Imported && !local.WasPulled && ref.PullPolicy != manifest.PullAlways
+}
+
+// FindImported returns the images for which [Reviewer.ResolveImages] asks no registry, because they were imported.
+func (rv *Reviewer) FindImported(ctx context.Context, refs []images.Ref) (imported []string) {
+	for _, ref := range refs {
+		local, _ := rv.cfg.Images.Local(ctx, ref.Image, ref.Platform)
+		if isOnlyImported(local, ref) && ref.PullPolicy != manifest.PullNever && !slices.Contains(imported, ref.Image) {
+			imported = append(imported, ref.Image)
+		}
+	}
+	return imported
 }

@@ -77,6 +77,9 @@ func (c *Commands) refreshImages(ctx context.Context, r feature.Request) (api.Re
 	if err != nil {
 		return api.Result{}, err
 	}
+	if imported := c.Reviewer.FindImported(ctx, refs); len(imported) > 0 {
+		note += "; no registry was asked for the imported " + state.ListSome(imported) + ": set pull_policy: always to follow a tag"
+	}
 	req := images.Request{Stack: r.Stack, Images: refs, IsCanary: r.Canary}
 	bases := images.BaseRefs(v, r.Stack, r.Service)
 	if req.Bases, err = c.Reviewer.ResolveImages(ctx, admission.AppliedSpec(v, st.Value), bases); err != nil {

@@ -36,6 +36,8 @@ func (c Drifts) fileDrift(v *state.View, stack string) (out []api.TaskDrift) {
 				drift := state.Drift{Kind: api.DriftFile, Path: f.Container + ".files", Have: diffs[key]}
 				if f.Mount.Checkout {
 					drift.Want = api.WantWritten
+				} else if f.Mount.Seed {
+					drift.Want = api.WantSeed
 				}
 				d.Drift = append(d.Drift, drift)
 			}

@@ -130,6 +130,7 @@ func (open Opener) entries(digest string) (map[string]manifest.ListingEntry, err
 // they are equal.
 func Edits(blobs *blob.Store, source string, m manifest.Mount) (string, error) {
 	edits, err := blobs.Edits(source, m.Digest, m.Dir)
+	edits = slices.DeleteFunc(edits, func(e blob.Edit) bool { return m.Seed && e.Digest == "" }) // the program's own files
 	dir, file := source, ""
 	if !m.Dir {
 		dir, file = filepath.Split(source)

@@ -177,6 +177,9 @@ func (s *Store) Acquire(r Request, tasks Tasks) (string, error) {
 	if err != nil {
 		return "", err
 	}
+	if err := c.takeCarried(); err != nil {
+		return "", err
+	}
 	isOwner, err := c.shouldHandOver(r, tasks)
 	if err == nil && isOwner && r.Owner != c.Owner {
 		err = c.changeOwner(r.Owner)

@@ -54,7 +54,7 @@ func observe(v *state.View, e api.Evidence, logTime time.Time) *observation {
 	o.Assessment = alerting.Assess(v, e, o.now)
 	for i := range e.Stacks {
 		status := &e.Stacks[i]
-		if api.IsPreviewSource(status.Source) { // its pull request shows the outcome
+		if api.IsPreviewSource(status.Source) || status.AwaitsAdoption { // a pull request shows the outcome of a preview
 			continue
 		}
 		stack, _ := v.Stacks.Get(status.Name)

@@ -50,7 +50,7 @@ func (r *Runtime) Describe(ctx context.Context, ref, platform string) (runtime.I
 	if err := img.checkPlatform(n, platform, match); err != nil {
 		return runtime.Image{}, err
 	}
-	return runtime.Image{Ref: ref, Digest: desc.Digest.String(), Config: img.facts()}, nil
+	return runtime.Image{Ref: ref, Digest: desc.Digest.String(), Config: img.facts(), ID: img.id}, nil
 }
 
 const lookUp = "look up image "

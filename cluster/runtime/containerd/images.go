@@ -40,6 +40,7 @@ type imageFacts struct {
 	key    imageKey
 	record string // name in containerd: repository@digest
 	chain  string // snapshot of all layers
+	id string // digest of the configuration
 	config runtime.ImageConfig
 
 	users *userFiles // nil until the first container needs it
@@ -305,7 +306,7 @@ func (r *Runtime) Local(ctx context.Context, ref, platform string) (runtime.Imag
 		return runtime.Image{}, err
 	}
 	var dgst string
-	imported := false
+	var origin string
 	if d, ok := n.(reference.Digested); ok {
 		dgst = d.Digest().String()
 	} else {
@@ -313,13 +314,13 @@ func (r *Runtime) Local(ctx context.Context, ref, platform string) (runtime.Imag
 		if err != nil {
 			return runtime.Image{}, wrap(err, "find image %s on this node", reference.FamiliarString(n))
 		}
-		dgst, imported = rec.Target.Digest.String(), rec.Labels[importedLabel] != ""
+		dgst, origin = rec.Target.Digest.String(), rec.Labels[importedLabel]
 	}
 	img, err := r.facts(ctx, ref, dgst, platform)
 	if err != nil {
 		return runtime.Image{}, err
 	}
-	return runtime.Image{Ref: ref, Digest: dgst, Config: img.config, Imported: imported}, nil
+	return runtime.Image{Ref: ref, Digest: dgst, Config: img.config, ID: img.id, Imported: origin != "", WasPulled: origin == pulledByDocker}, nil
 }
 
 // Import implements [runtime.Images]. The references are in their long form. As with `docker load`, the archive may be compressed, by gzip or zstd.
@@ -370,7 +371,7 @@ func (r *Runtime) Import(ctx context.Context, from io.Reader) ([]string, error) 
 			return refs, err
 		}
 		if _, hasDigest := n.(reference.Digested); !hasDigest { // the archive may have a short form of the name
-			if err := r.markImported(ctx, n); err != nil {
+			if err := r.markImported(ctx, n, "true"); err != nil {
 				return refs, err
 			}
 		}
@@ -509,7 +510,7 @@ func (r *Runtime) facts(ctx context.Context, ref, dgst, platform string) (*image
 		return nil, missing(err)
 	}
 	go r.syncLayers(unsynced, syncDelay)
-	f := &imageFacts{key: key, record: record, chain: chain, config: img.facts()}
+	f := &imageFacts{key: key, record: record, chain: chain, id: img.id, config: img.facts()}
 	r.mu.Lock()
 	r.images[key] = f
 	r.mu.Unlock()
@@ -548,6 +549,8 @@ func (r *Runtime) users(ctx context.Context, img *imageFacts) (*userFiles, error
 
 // imageFile is the configuration file of an image. OCI's own type lacks the health check.
 type imageFile struct {
+	id string // its digest
+
 	ocispec.Platform
 	RootFS ocispec.RootFS `json:"rootfs"`
 	Config struct {
@@ -574,7 +577,7 @@ func readConfig(ctx context.Context, from content.Provider, desc ocispec.Descrip
 	if err != nil {
 		return nil, "", err
 	}
-	var f imageFile
+	f := imageFile{id: config.Digest.String()}
 	if err := json.Unmarshal(raw, &f); err != nil {
 		return nil, "", permanent("invalid image configuration: %v", err)
 	}

@@ -137,7 +137,7 @@ func scopeOf(e *edit, name string) manifest.VariableScope {
 	var found []manifest.VariableScope
 	stack, _ := e.view.Stacks.Get(e.scope.Stack)
 	node := e.view.ListedNode(&stack.Value)
-	for _, listing := range listings.All(e.view) {
+	for _, listing := range state.VariableListings.All(e.view) {
 		set := listing.Value
 		applies := set.Source == e.scope.Source && set.AppliesTo(e.scope.Stack, node)
 		hasName := slices.ContainsFunc(set.Variables, func(v manifest.Variable) bool { return v.Name == name })

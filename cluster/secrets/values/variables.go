@@ -26,10 +26,6 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// listings are the sets without their sealed values, by secret name.
-const listings state.Records[manifest.VariableSet] = "variables"
-
-func init() { state.Declare(listings) }
 
 // maxNamed bounds the variable names in an audit event.
 const maxNamed = 10
@@ -149,8 +145,8 @@ func (s store) remove(ctx context.Context, r feature.Request, removal api.Variab
 	if e.version > 0 {
 		changes = append(changes, state.Delete[state.Secret](name, e.version))
 	}
-	if listing, ok := listings.Get(e.view, name); ok {
-		changes = append(changes, listings.Delete(name, listing.Version))
+	if listing, ok := state.VariableListings.Get(e.view, name); ok {
+		changes = append(changes, state.VariableListings.Delete(name, listing.Version))
 	}
 	return s.commit(ctx, r, e, message, changes...)
 }
@@ -173,7 +169,7 @@ func (s store) save(ctx context.Context, r feature.Request, e *edit, message str
 	if err != nil {
 		return api.Result{}, err
 	}
-	return s.commit(ctx, r, e, message, state.Put(sealed.Name, e.version, sealed), listings.Set(sealed.Name, listing))
+	return s.commit(ctx, r, e, message, state.Put(sealed.Name, e.version, sealed), state.VariableListings.Set(sealed.Name, listing))
 }
 
 // describe names variables and their scope. It points out an unknown owner, which may be a typo.
@@ -231,7 +227,7 @@ func (s store) list(_ context.Context, reader api.Reader, q api.ValuesQuery) (ap
 			visibleSources[e.Value.Source] = true
 		}
 	}
-	for name, e := range listings.All(v) {
+	for name, e := range state.VariableListings.All(v) {
 		set := e.Value
 		isVisible := reader.Sees(set.Stack) || (set.Stack == "" && visibleSources[set.Source])
 		isStored := v.Secrets.Ref(name) != nil // a restore can recover a listing without its values

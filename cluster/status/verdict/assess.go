@@ -39,6 +39,7 @@ func Concerns(e Evidence) []Concern {
 		all = append(all, n.concern())
 	}
 	all = append(addRepositoryCauses(all), networkConcerns(e.Network)...)
+	all = withAwaitedAdoptions(all, stacks)
 	for i := range all {
 		c := &all[i]
 		if s := stacks[c.Stack]; s != nil {
@@ -62,6 +63,25 @@ func Concerns(e Evidence) []Concern {
 	}
 	attributeCauses(all)
 	return all
+}
+
+// withAwaitedAdoptions replaces the concerns of the stacks that still run in Docker with one note.
+//
+//inplace:ok it edits its argument
+func withAwaitedAdoptions(all []Concern, stacks map[string]*status.StackStatus) []Concern {
+	names := slices.DeleteFunc(state.Keys(stacks), func(name string) bool { return !stacks[name].AwaitsAdoption })
+	if len(names) == 0 {
+		return all
+	}
+	note := newConcern(ConcernDeployment, "adoption", SeverityInfo, AwaitedAdoptions(names))
+	note.named = names
+	return append(slices.DeleteFunc(all, func(c Concern) bool { return slices.Contains(names, c.Stack) }), note)
+}
+
+// AwaitedAdoptions says that the projects of some stacks still run in Docker.
+func AwaitedAdoptions(stacks []string) state.Reason {
+	why := state.Reason{ID: catalog.StackNotAdopted, Message: "still in Docker: " + state.ListSome(stacks)}
+	return why.Advise("run `gitopsctl adopt PROJECT`, or `gitopsctl adopt --all`")
 }
 
 // LowerPreviews keeps the problems of previews from failing the status of the cluster.

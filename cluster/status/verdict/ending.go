@@ -37,6 +37,7 @@ var endRules = []struct {
 	{"being removed", func(f *facts) bool { return f.Removing }, nil},
 	{"returning after its successor failed", (*facts).isReturning, nil},
 	{"source held", func(f *facts) bool { return SourceHold(f.source.Waiting, f.source.Trouble).End != "" }, (*facts).endWithSource},
+	{"still in Docker", (*facts).isRejectedInDocker, (*facts).endInDocker},
 	{"not rendered", func(f *facts) bool { return f.Wanted.Decision == state.DecisionFailed }, endAs(EndFailed)},
 	{"blocked", func(f *facts) bool { return f.Wanted.Decision == state.DecisionBlocked }, endAs(EndBlocked)},
 	{"superseded", (*facts).isSuperseded, (*facts).endSuperseded},
@@ -112,6 +113,13 @@ func SourceHold(waiting []state.Reason, trouble *state.Reason) Progress {
 }
 
 func endAs(end Ending) func(*facts, *Progress) { return func(_ *facts, p *Progress) { p.End = end } }
+
+func (f *facts) isRejectedInDocker() bool {
+	return f.status.AwaitsAdoption && f.Wanted.Decision != state.DecisionAccepted
+}
+
+// endInDocker ends as a stopped stack does: nothing is left to do until it is started.
+func (f *facts) endInDocker(p *Progress) { p.End, p.Reason, p.Label = EndDeployed, AwaitedAdoptions([]string{f.Name}), LabelInDocker }
 
 func (f *facts) wentBack() bool { return deployment.WentBack(f.Stack) }
 

@@ -16,6 +16,7 @@ const (
 	LabelPartlyRolledBack  = "Partly rolled back"
 	LabelAwaitingPromotion = "Awaiting promotion"
 	LabelCanaryFailing     = "Canary failing"
+	LabelInDocker = "In Docker"
 	LabelAwaitingImage     = "Waiting for image"
 )
 
@@ -23,6 +24,9 @@ const headlinePartlyRolledBack = "was partly rolled back"
 
 // LabelOf returns the label of a stack's latest deployment, or "" if its outcome says it all.
 func LabelOf(s *status.StackStatus) (label string) {
+	if s.AwaitsAdoption {
+		return LabelInDocker
+	}
 	if awaitedImage(s) != "" {
 		return LabelAwaitingImage
 	}

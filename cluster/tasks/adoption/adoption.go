@@ -42,6 +42,7 @@ func New(host feature.Host, images Images) feature.Feature {
 		Routes: []api.Route{
 			api.GetLayout.Handle(h.layout), api.ImportImages.Handle(h.importImages), api.ImportDigest.Handle(h.importDigest),
 			api.GetDeparture.Handle(h.departure), api.ExportImage.Handle(h.exportImage), api.WriteValues.Handle(h.writeValues),
+			api.MarkPulled.Handle(h.markPulled),
 		},
 	}
 }
@@ -64,7 +65,7 @@ func (h handlers) nodeLayout(ctx context.Context, v *state.View, stack string) (
 	node, _ := v.Nodes.Get(h.ID)
 	boot, _, _ := strings.Cut(node.Value.Boot, "+")
 	out := api.Layout{Node: h.ID, Boot: boot, DataRoot: node.Value.DataRoot, IsEjected: v.IsEjected(stack)}
-	out.NodeName = v.NodeName(h.ID)
+	out.NodeName, out.CarriesFiles = v.NodeName(h.ID), true
 	if stack == "" {
 		out.Stacks = locateStacks(v)
 	}
@@ -275,6 +276,7 @@ func adoptionChanges(s control.State, op api.Operation, vols []state.Volume) (st
 		return nil, api.Conflictf("stack %s is listed for node %s; run adopt there", op.Stack, listed)
 	}
 	changes := append(operate.ResetRollouts(v, op.Stack, s.Now().Log), machine.Settle(v, op.Stack, op.Node)...)
+	changes = append(changes, operate.EndFormerEjections(v, op.Stack)...)
 	for _, e := range v.Volumes.Below(op.Node + "/") {
 		if e.Value.Kind.IsWorkCopy() && e.Value.Stack == op.Stack { // an undo has moved its files away
 			changes = append(changes, volumeid.Clear(v, e.Value)...)

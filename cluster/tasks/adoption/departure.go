@@ -77,11 +77,16 @@ func (h handlers) departure(ctx context.Context, _ api.Reader, q api.StackQuery)
 	out.Images = runningImages(v, &stack)
 	out.Shared = findSharers(v, &stack)
 	hold, isHeld := state.Holds.Get(v, taskops.HoldName(q.Stack))
-	out.HasStops = isHeld
+	out.HasStops, out.Hold = isHeld, strconv.FormatUint(hold.Version, 10)
 	for i := range stack.Services {
 		s := &stack.Services[i]
 		if !isHeld || !hold.Value.Covers(s.Name) {
 			out.Running = append(out.Running, s.Name)
+		}
+		for id, t := range v.TasksOf(state.ServiceKey(q.Stack, s.Name)) {
+			if report, _ := v.Reports.Get(id); deployment.IsFinishedRun(v, t.Value, report.Value) && !slices.Contains(out.Finished, s.Name) {
+				out.Finished = append(out.Finished, s.Name)
+			}
 		}
 		out.Losses = append(out.Losses, listLosses(v, s)...)
 		isPublished := func(p manifest.Port) bool { return p.Published != 0 }

@@ -30,11 +30,12 @@ func eject(ctx context.Context, r feature.Request, _ struct{}) (api.Result, erro
 	v := r.Leader.View()
 	name := taskops.HoldName(r.Stack)
 	hold, isHeld := state.Holds.Get(v, name)
-	if !isHeld || len(hold.Value.Targets) > 0 || len(deployment.UnstoppedTasks(v, r.Stack, state.Hold{})) > 0 {
+	isOtherHold := r.Revision != "" && r.Revision != strconv.FormatUint(hold.Version, 10)
+	if !isHeld || isOtherHold || len(hold.Value.Targets) > 0 || len(deployment.UnstoppedTasks(v, r.Stack, state.Hold{})) > 0 {
 		return api.Result{}, api.Conflictf("stack %s was started during the copy; run eject again", r.Stack)
 	}
 	why := state.Reason{ID: api.ReasonStopped, Message: "stopped by " + r.Actor + " (ejected to Docker Compose)"}
-	change := state.Holds.Put(name, hold.Version, state.Hold{Reason: why, IsEjected: true})
+	change := state.Holds.Put(name, hold.Version, operate.Ejection(v, r.Stack, why))
 	return r.Commit(ctx, "ejected "+r.Stack+" to Docker Compose", change)
 }
 
@@ -150,7 +151,7 @@ func (h handlers) exportImage(ctx context.Context, _ api.Reader, q api.ImageExpo
 
 // writeDockerArchive converts an OCI layout of one image to the format that both of Docker's image stores load.
 func writeDockerArchive(out io.Writer, dir, tag string) error {
-	type descriptor struct{ Digest string }
+	type descriptor struct{ Digest, MediaType string }
 	var parts struct {
 		Manifests, Layers []descriptor
 		Config            descriptor
@@ -168,6 +169,11 @@ func writeDockerArchive(out io.Writer, dir, tag string) error {
 	}
 	var layers []string
 	for _, layer := range parts.Layers {
+		if strings.HasSuffix(layer.MediaType, "zstd") && !slices.Contains(layers, blob(layer)) { // older engines cannot read it
+			if err := decompress(filepath.Join(dir, blob(layer))); err != nil {
+				return err
+			}
+		}
 		layers = append(layers, blob(layer))
 	}
 	entries := []map[string]any{{"Config": blob(parts.Config), "Layers": layers, "RepoTags": []string{tag}}}
@@ -176,4 +182,24 @@ func writeDockerArchive(out io.Writer, dir, tag string) error {
 		os.Remove(filepath.Join(dir, "index.json")), os.Remove(filepath.Join(dir, "oci-layout")),
 		os.WriteFile(filepath.Join(dir, "manifest.json"), manifest.Canonical(entries), 0o600),
 		archive.AddFS(os.DirFS(dir)), archive.Close())
+}
+
+// decompress replaces a zstd file with its content.
+func decompress(name string) error {
+	in, err := os.Open(name)
+	if err != nil {
+		return err
+	}
+	defer in.Close()
+	content, err := zstd.NewReader(in)
+	if err != nil {
+		return err
+	}
+	defer content.Close()
+	out, err := os.Create(name + ".tar")
+	if err != nil {
+		return err
+	}
+	_, err = content.WriteTo(out)
+	return errors.Join(err, out.Close(), os.Rename(out.Name(), name))
 }

@@ -19,6 +19,8 @@ type Images interface {
 	runtime.Images
 	// ImportDigest pulls an image, and stores it as an imported one.
 	ImportDigest(ctx context.Context, ref, digest, platform string) (runtime.Image, error)
+	// MarkPulled records that Docker had pulled an imported tag.
+	MarkPulled(ctx context.Context, ref string) error
 	// ExportLayout writes an image to dir as an OCI layout.
 	ExportLayout(ctx context.Context, ref, digest, platform, dir string) error
 }
@@ -61,4 +63,11 @@ func (h handlers) importImages(ctx context.Context, _ api.Reader, _ struct{}) (a
 		}
 		return err
 	}, nil
+}
+
+func (h handlers) markPulled(ctx context.Context, _ api.Reader, q api.PulledImage) (struct{}, error) {
+	if api.CallerOf(ctx).Node != "" {
+		return struct{}{}, errNodeImport
+	}
+	return struct{}{}, h.images.MarkPulled(ctx, q.Image)
 }

@@ -8,7 +8,13 @@ import (
 )
 
 func startUnlessEjected(ctx context.Context, r feature.Request, payload struct{}) (api.Result, error) {
-	if r.Leader.View().IsEjected(r.Stack) && !r.Force {
+	v := r.Leader.View()
+	if e, _ := v.Stacks.Get(r.Stack); v.AwaitsAdoption(r.Stack) && len(e.Value.Wanted.Reasons) > 0 &&
+		e.Value.Wanted.Decision != state.DecisionAccepted {
+		return api.Result{}, api.Conflictf("%s cannot start: %s; if it runs in Docker, run `gitopsctl adopt %[1]s`",
+			r.Stack, e.Value.Wanted.Reasons[0].Message)
+	}
+	if v.IsEjected(r.Stack) && !r.Force {
 		return api.Result{}, api.Conflictf("%s was ejected, so Docker has its newer data; run `gitopsctl adopt` to "+
 			"return with that, or add --force to start on the stale copy", r.Stack)
 	}

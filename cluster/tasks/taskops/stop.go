@@ -144,14 +144,15 @@ func endLocalStops(v *state.View, stack, service string) (changes []state.Change
 	return changes
 }
 
-// runHoldCleanup deletes the hold of a stack when the stack is removed.
+// runHoldCleanup deletes the hold of a stack when the stack is removed. That of an ejected one stays, because
+// Docker still has its data.
 func runHoldCleanup(ctx context.Context, leader control.Leader) error {
 	index := leader.View().Index
 	return periodic.Follow(ctx, leader, func(v *state.View, _ uint64) error {
 		changed, _ := v.Since(index, "stacks")
 		var items []state.Item
 		for _, stack := range changed {
-			if e, held := state.Holds.Get(v, HoldName(stack)); held && v.Stacks.Ref(stack) == nil {
+			if e, held := state.Holds.Get(v, HoldName(stack)); held && v.Stacks.Ref(stack) == nil && !e.Value.IsEjected {
 				items = append(items, state.Item{state.Holds.Delete(HoldName(stack), e.Version)})
 			}
 			for name, e := range converge.JoinedRequests.Below(v, stack+"/") {

@@ -134,7 +134,14 @@ func (j *Job) settleWorkCopies(ctx context.Context, isStarting bool) error {
 	for i := range j.Task.Spec.Containers {
 		for _, m := range j.Task.Spec.Containers[i].AllMounts() {
 			if key := WorkCopyKey(j.Task.Stack, m); m.Checkout {
-				if err := j.WorkCopies.Settle(key, starting, j.WorkCopyTasks(ctx, key, leaving)); err != nil {
+				var err error
+				if isStarting {
+					err = j.takeSeed(ctx, &j.Task.Spec.Containers[i], m)
+				}
+				if err == nil {
+					err = j.WorkCopies.Settle(key, starting, j.WorkCopyTasks(ctx, key, leaving))
+				}
+				if err != nil {
 					errs = append(errs, fmt.Errorf("mount %s: %w", m.Target, err))
 				}
 				j.recordFirstWrite(ctx, key)
@@ -142,6 +149,19 @@ func (j *Job) settleWorkCopies(ctx context.Context, isStarting bool) error {
 		}
 	}
 	return errors.Join(errs...)
+}
+
+// takeSeed keeps the other files of a directory whose seed a commit has removed.
+func (j *Job) takeSeed(ctx context.Context, c *manifest.Container, m manifest.Mount) error {
+	if !m.Dir || !data.ReplacesSeed(j.View, state.ServiceKey(j.Task.Stack, j.Task.Service), m) {
+		return nil
+	}
+	key := WorkCopyKey(j.Task.Stack, m)
+	dir, err := j.dataDir(c, manifest.Mount{Kind: m.Kind, Source: m.Source, Dir: true, Seed: true})
+	if err != nil || hostpath.IsMissing(dir) {
+		return err
+	}
+	return j.WorkCopies.TakeSeed(ctx, key, j.Task.ID, dir, j.WorkCopyTasks(ctx, key, ""))
 }
 
 // recordTimeout limits how long the record of a work copy delays a task.

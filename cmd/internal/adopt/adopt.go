@@ -133,8 +133,6 @@ func (a *Adoption) operate(ctx context.Context, op api.Operation) error {
 	return err
 }
 
-const notAdopted = "not adopted from Docker yet"
-
 // hold stops stacks, also those that do not exist yet.
 func (a *Adoption) hold(ctx context.Context, stacks []string, reason string) error {
 	for _, stack := range stacks {

@@ -56,7 +56,7 @@ func (e *Ejection) Run(ctx context.Context) (commands []string, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w\nNothing was stopped", err)
 	}
-	err = e.stopStacks(ctx, e.Projects, "moving to Docker; if eject was killed, run it again or start the stack")
+	err = e.stopLeaving(ctx)
 	if err == nil && needsSubnets {
 		if err = e.freeFixedSubnets(ctx); err == nil {
 			copies, err = e.createContainers(ctx)
@@ -71,13 +71,28 @@ func (e *Ejection) Run(ctx context.Context) (commands []string, err error) {
 	}
 	for _, l := range e.leaving {
 		commands = append(commands, l.upCommand(e.docker.composeProgram()))
-		if err := e.operate(ctx, api.Eject.With(api.Operation{Stack: l.name}, struct{}{})); err != nil {
+		if err := e.operate(ctx, api.Eject.With(api.Operation{Stack: l.name, Revision: l.Hold}, struct{}{})); err != nil {
 			return nil, fmt.Errorf("%w\nDo not start Docker's project; run eject again for %s", err,
 				strings.Join(e.Projects[slices.Index(e.Projects, l.name):], ", "))
 		}
 	}
 	e.restoreRestartPolicies(ctx)
 	return commands, nil
+}
+
+// stopLeaving stops the stacks. It notes their holds before it waits, so that no task can run unnoticed afterward.
+func (e *Ejection) stopLeaving(ctx context.Context) error {
+	if err := e.hold(ctx, e.Projects, "moving to Docker; if eject was killed, run it again or start the stack"); err != nil {
+		return err
+	}
+	for _, l := range e.leaving {
+		now, err := e.loadDeparture(ctx, l.name)
+		if err != nil {
+			return err
+		}
+		l.Hold = now.Hold
+	}
+	return e.awaitStopped(ctx, e.Projects)
 }
 
 // prepareCompose gives Compose the values and the images, and checks that it would run what the stacks run.
@@ -149,7 +164,12 @@ func (e *Ejection) startAgain(ctx context.Context, cause error) error {
 			services = l.Running
 		}
 		for _, service := range services {
-			errs = append(errs, e.operate(ctx, api.Operation{Kind: api.Start.Kind, Stack: l.name, Service: service}))
+			op := api.Operation{Kind: api.Start.Kind, Stack: l.name, Service: service}
+			err := e.operate(ctx, op)
+			if api.KindOf(err) == api.Denied {
+				err = e.operate(ctx, api.AbortEject.With(op, struct{}{}))
+			}
+			errs = append(errs, err)
 		}
 	}
 	if err := errors.Join(errs...); err != nil {

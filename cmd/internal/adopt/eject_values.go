@@ -69,11 +69,12 @@ type valuePlanner struct {
 	claimed map[string]string    // the hash of each env file's variables, which stacks may share
 
 	serviceKeys map[string][]string // the lines of the override file, by service
-	secretLines []string
+	fileLines map[string]string // its lines that give configs and secrets a file, by section
 }
 
 func planValues(l *leaving, c checkout, stored *api.DepartingValues, claimed map[string]string) valuePlan {
 	p := &valuePlanner{checkout: c, leaving: l, stored: stored, claimed: claimed, serviceKeys: map[string][]string{}}
+	p.fileLines = map[string]string{}
 	for _, service := range state.Keys(l.inputs.EnvFiles) {
 		p.planEnvFiles(service, l.inputs.EnvFiles[service])
 	}
@@ -85,6 +86,17 @@ func planValues(l *leaving, c checkout, stored *api.DepartingValues, claimed map
 	for _, s := range l.inputs.Stack.Services {
 		for _, c := range s.Containers {
 			p.planSecrets(c, variables, planned)
+			isLasting := !s.Job() && s.Restart.Condition != manifest.RestartNever && !c.Init && !slices.Contains(l.Finished, s.Name)
+			if isLasting && slices.Contains(l.inputs.NoRestart, c.Name) {
+				p.serviceKeys[c.Name] = append(p.serviceKeys[c.Name], "restart: unless-stopped")
+			}
+		}
+	}
+	for _, section := range state.Keys(l.inputs.Inline) {
+		contents := p.reveal(l.inputs.Inline[section])
+		for _, key := range state.Keys(contents) {
+			f := valueFile{content: []byte(contents[key]), mount: &manifest.SecretUse{}}
+			p.nameFile(section, key, p.addPrivate(filepath.Join(section, key), f))
 		}
 	}
 	p.planOverride()
@@ -168,13 +180,17 @@ func (p *valuePlanner) planSecrets(c manifest.Container, variables map[string]st
 				f.link = filepath.Join(p.root, source.File)
 			}
 			if file := p.addPrivate(filepath.Join("secrets", secret.Key), f); f.link == "" {
-				p.secretLines = append(p.secretLines, fmt.Sprintf("  %q: !override {file: %q}\n", secret.Key, file))
+				p.nameFile("secrets", secret.Key, file)
 			}
 		}
 	}
 	if len(volumes) > 0 {
 		p.serviceKeys[c.Name] = append(p.serviceKeys[c.Name], "volumes: ["+strings.Join(volumes, ", ")+"]")
 	}
+}
+
+func (p *valuePlanner) nameFile(section, key, file string) {
+	p.fileLines[section] += fmt.Sprintf("  %q: !override {file: %q}\n", key, file)
 }
 
 func (p *valuePlanner) planOverride() {
@@ -185,8 +201,8 @@ func (p *valuePlanner) planOverride() {
 	for _, service := range state.Keys(p.serviceKeys) {
 		text += fmt.Sprintf("  %q:\n    %s\n", service, strings.Join(p.serviceKeys[service], "\n    "))
 	}
-	if len(p.secretLines) > 0 {
-		text += "secrets:\n" + strings.Join(p.secretLines, "")
+	for _, section := range state.Keys(p.fileLines) {
+		text += section + ":\n" + p.fileLines[section]
 	}
 	if text != "" {
 		p.override = p.addPrivate("override", valueFile{content: []byte(strings.ReplaceAll(text, "$", "$$"))})

@@ -139,7 +139,7 @@ func (a *Adoption) returnStarted(ctx context.Context, j *journal, approve func(b
 	var stillIdle []string
 	for _, stack := range idle {
 		found, err := a.filterStacks(ctx, []string{stack}, hasRunOnlyJobs)
-		if err := errors.Join(err, a.hold(ctx, found, notAdopted)); err != nil {
+		if err := errors.Join(err, a.hold(ctx, found, state.NotAdopted)); err != nil {
 			return err
 		}
 		stillIdle = append(stillIdle, found...)

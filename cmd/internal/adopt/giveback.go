@@ -18,13 +18,18 @@ import (
 // minUndoTimeout applies because a short --timeout may be the reason for the undo.
 const minUndoTimeout = 5 * time.Minute
 
-func (a *Adoption) stopStacks(ctx context.Context, stacks []string, reason string) error {
+func (a *Adoption) stopStacks(ctx context.Context, stacks []string) error {
+	a.Timeout = max(a.Timeout, minUndoTimeout)
+	if err := a.hold(ctx, stacks, state.NotAdopted); err != nil {
+		return err
+	}
+	return a.awaitStopped(ctx, stacks)
+}
+
+func (a *Adoption) awaitStopped(ctx context.Context, stacks []string) error {
 	a.Timeout = max(a.Timeout, minUndoTimeout)
 	ctx, cancel := context.WithTimeout(ctx, a.Timeout)
 	defer cancel()
-	if err := a.hold(ctx, stacks, reason); err != nil {
-		return err
-	}
 	for _, stack := range stacks {
 		if err := await.Stopped(ctx, a.Client, stack, ""); err != nil {
 			return err

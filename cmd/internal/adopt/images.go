@@ -23,6 +23,7 @@ type dockerImage struct {
 	Config      config
 	RepoDigests []string
 	RootFS      struct{ Layers []string }
+	Identity struct{ Build []any } // in the containerd store, a built image has a digest too
 
 	isIncomplete bool // Docker cannot export it
 	lacksConfig  bool // neither Docker nor a registry has described it
@@ -152,4 +153,24 @@ func (a *Adoption) importArchive(ctx context.Context, refs ...string) error {
 	defer r.Close()
 	go func() { w.CloseWithError(a.docker.run(ctx, changeTimeout, w, append([]string{"save"}, refs...)...)) }()
 	return api.ImportImages.Run(ctx, a.Client, struct{}{}, r, io.Discard)
+}
+
+// markPulledImages lets a refresh follow the tags that Docker has pulled.
+func (a *Adoption) markPulledImages(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, a.Timeout)
+	defer cancel()
+	for _, m := range a.moves {
+		for ref, c := range m.plan.images {
+			image := a.host.images[c.Image]
+			repository, _ := m.project.locate(c)
+			isOfRepository := func(pinned string) bool { return strings.HasPrefix(normalizeImage(pinned), repository+"@") }
+			if !image.isIncomplete && (!slices.ContainsFunc(image.RepoDigests, isOfRepository) || len(image.Identity.Build) > 0) {
+				continue
+			}
+			if _, err := api.MarkPulled.Call(ctx, a.Client, api.PulledImage{Image: ref}); err != nil {
+				a.Logf("warning: refresh will not ask the registry for %s: %v", ref, err)
+			}
+		}
+	}
+	return nil
 }

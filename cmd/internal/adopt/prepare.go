@@ -56,7 +56,7 @@ func (a *Adoption) prepare(ctx context.Context) (j *journal, err error) {
 		return nil, err
 	}
 	for _, step := range []func(context.Context) error{
-		a.checkDependencies, a.checkDifferences, a.importSecrets, a.importImages, a.recheckRisks,
+		a.checkDependencies, a.checkDifferences, a.importSecrets, a.importImages, a.markPulledImages, a.recheckRisks,
 	} {
 		if err := step(ctx); err != nil {
 			return nil, err
@@ -120,7 +120,7 @@ func (a *Adoption) submit(ctx context.Context) error {
 	approvals := map[string]string{} // by source
 	for _, m := range a.moves {
 		approvals[m.source] = cmp.Or(approvals[m.source], m.preview.Approve)
-		if err := a.hold(ctx, append([]string{m.stack}, m.preview.Hold...), notAdopted); err != nil {
+		if err := a.hold(ctx, append([]string{m.stack}, m.preview.Hold...), state.NotAdopted); err != nil {
 			return err
 		}
 	}

@@ -81,7 +81,7 @@ func (a *Adoption) confirmReturn(j *journal, back []transfer, confirm func(strin
 // returnData stops the stacks, copies their data back, and starts Docker's containers. suffix is the journal's.
 // The data of the idle stacks is not returned.
 func (a *Adoption) returnData(ctx context.Context, j *journal, suffix string, idle []string) error {
-	if err := a.stopStacks(ctx, j.Stacks, notAdopted); err != nil {
+	if err := a.stopStacks(ctx, j.Stacks); err != nil {
 		return err
 	}
 	err := a.copyBack(ctx, j.wayBack(idle), nil, "before-adoption")
@@ -181,7 +181,7 @@ func (s shape) changes(stack string, layout api.Layout) (out []string) {
 func (a *Adoption) undo(ctx context.Context, j *journal, mayRun bool) error {
 	errs := []error{removePartialCopies(j.Copies)} // first, because the disk may be full
 	if mayRun {
-		if err := a.stopStacks(ctx, j.Stacks, notAdopted); err != nil {
+		if err := a.stopStacks(ctx, j.Stacks); err != nil {
 			return err
 		}
 		if len(j.Networks) > 0 {
@@ -201,7 +201,7 @@ func (a *Adoption) undo(ctx context.Context, j *journal, mayRun bool) error {
 	for i := 0; mayRun && i < len(j.Stacks); i++ {
 		errs = append(errs, a.discardWrittenFiles(j, j.Stacks[i], cmp.Or(j.outcome, "failed")))
 	}
-	if !mayRun && a.hold(ctx, j.Stacks, notAdopted) != nil {
+	if !mayRun && a.hold(ctx, j.Stacks, state.NotAdopted) != nil {
 		a.Logf("warning: the daemon did not respond, so `gitopsctl status` still shows a cutover")
 	}
 	if err := errors.Join(errs...); err != nil {

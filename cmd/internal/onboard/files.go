@@ -45,14 +45,8 @@ func settingsText(entries []compose.ProposedStack, otherFormats string) string {
 	b.WriteString(`# Each directory with a Compose file is a stack, and only those that need settings are listed.
 # A stack's name is part of its volume names, so choose it before the first deployment.
 
-# Fail a stack instead of deploying an empty value for an unset variable:
-# strictVariables: true
-
-# Start a new task before the old one stops, where the two share no data, device or address.
-# Give a service that must never run twice deploy.update_config.order: stop-first.
-defaults:
-  order: start-first
-  ## Back up all data each night, after: gitopsctl volume repository add offsite URL
+## Back up all data each night, after: gitopsctl volume repository add offsite URL
+# defaults:
 ` + backupProposal)
 	if len(entries) > 0 || otherFormats != "" {
 		b.WriteString("\nstacks:\n")
@@ -83,10 +77,6 @@ defaults:
 		if len(e.Profiles) > 0 {
 			fmt.Fprintf(&b, "%s  profiles: [%s]\n", indent, yamlList(e.Profiles...))
 		}
-		if len(e.Seeds) > 0 {
-			fmt.Fprintf(&b, "%s  # These have files that Git ignores, so they are kept as data. Later commits do not change them.\n", indent)
-			fmt.Fprintf(&b, "%s  seed: [%s]\n", indent, yamlList(e.Seeds...))
-		}
 	}
 	b.WriteString(otherFormats)
 	if len(excluded) > 0 {
@@ -98,7 +88,7 @@ defaults:
 	return b.String()
 }
 
-const backupProposal = `  # backup: {repository: offsite, schedule: "30 2 * * *", keepWithin: 30d}` + "\n"
+const backupProposal = `#   backup: {repository: offsite, schedule: "30 2 * * *", keepWithin: 30d}` + "\n"
 
 // proposeIncludes adds to the proposed backup of a gitops.yaml the host paths that services only read. They are not saved
 // unasked, because they may hold keys.
@@ -124,8 +114,8 @@ func proposeIncludes(settings string, stacks []compose.StackSurvey) string {
 		return settings
 	}
 	slices.Sort(read)
-	proposal := "  ## Read-only host paths may hold keys, so they are saved only if you add this key to backup:\n" +
-		"  ## include: [" + yamlList(slices.Compact(read)...) + "]\n"
+	proposal := "##   Read-only host paths may hold keys, so they are saved only if you add this key to backup:\n" +
+		"##   include: [" + yamlList(slices.Compact(read)...) + "]\n"
 	return strings.Replace(settings, backupProposal, backupProposal+proposal, 1)
 }
 

@@ -302,7 +302,7 @@ func (b *block) itemWithFiles(a assignment, files []string) string {
 		isReplacedBase := o.pattern != "" && len(b.entries[o.entry].Files) == 0
 		return o.entry != a.entry && o.node == a.node && b.entries[o.entry].Path == e.Path && !isReplacedBase
 	})
-	own := compose.ProposedStack{EnvFiles: e.EnvFiles, Seeds: e.Seeds, Profiles: a.profiles}
+	own := compose.ProposedStack{EnvFiles: e.EnvFiles, Profiles: a.profiles}
 	if a.project != "" && (hasNeighbor || !b.nameDirectory(e.Path, a.project)) {
 		b.problems = append(b.problems, b.lostProject(a))
 	}
@@ -315,7 +315,7 @@ func (b *block) itemWithFiles(a assignment, files []string) string {
 	}
 	ofDirectory := strings.TrimPrefix(path.Base(e.Path), ".")
 	own.Name = render.SecondName(cmp.Or(a.project, ofDirectory), a.node, b.isTaken)
-	if len(e.EnvFiles)+len(e.Seeds)+len(own.Profiles) > 0 {
+	if len(e.EnvFiles)+len(own.Profiles) > 0 {
 		b.added = append(b.added, own)
 	}
 	return fmt.Sprintf("{path: %s, name: %s, files: [%s]}", yamlList(e.Path), yamlList(own.Name), yamlList(files...))

@@ -149,7 +149,7 @@ func withoutDiscovered(
 		entriesAt[e.Path]++
 	}
 	isPlain := func(e compose.ProposedStack) bool { // enabling a variant would hide its directory from discovery
-		return e.Name+e.Disabled == "" && len(e.Files)+len(e.EnvFiles)+len(e.Seeds) == 0 && entriesAt[e.Path] == 1
+		return e.Name+e.Disabled == "" && len(e.Files)+len(e.EnvFiles) == 0 && entriesAt[e.Path] == 1
 	}
 	o.Settings = []byte(settingsText(slices.DeleteFunc(slices.Clone(entries), isPlain), otherFormats) + nodes)
 	discovered, _, err := compose.Survey(ctx, o)

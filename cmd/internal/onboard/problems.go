@@ -9,15 +9,13 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// withoutExampleErrors returns the problems of a stack, except the errors about addresses if the survey has made up
-// a word where one may belong.
+// withoutExampleErrors returns the problems of a stack, except those about a value that the survey has made up.
 func withoutExampleErrors(s *compose.StackSurvey) []manifest.Problem {
-	isMadeUp := false
-	for _, v := range s.Missing {
-		isMadeUp = isMadeUp || v.Plain && strings.HasPrefix(v.Example, "example")
-	}
 	return slices.DeleteFunc(slices.Clone(s.Problems), func(p manifest.Problem) bool {
-		return isMadeUp && (p.Rule == "address" || p.Rule == "network-subnet")
+		return p.Severity == manifest.Error && slices.ContainsFunc(s.Missing, func(v compose.MissingVariable) bool {
+			isMadeUp := strings.HasPrefix(v.Example, "example") || strings.HasPrefix(v.Example, "/srv/")
+			return v.Plain && isMadeUp && strings.Contains(p.Message, v.Example)
+		})
 	})
 }
 

@@ -73,7 +73,7 @@ func (m *machines) keepProjects() {
 		}
 		own := compose.ProposedStack{
 			Name: project, Project: project, UniqueName: project, Path: e.Path, Files: files, AllFiles: files,
-			EnvFiles: e.EnvFiles, Seeds: e.Seeds, Profiles: a.profiles,
+			EnvFiles: e.EnvFiles, Profiles: a.profiles,
 		}
 		m.assignments[i] = assignment{entry: len(m.entries), node: a.node, project: project}
 		m.entries = append(m.entries, own)

@@ -100,6 +100,7 @@ type hashedFile struct {
 	entry       manifest.ListingEntry // without a path
 	object      string                // its hash in the commit; empty in a work tree
 	isEncrypted bool
+	isGitCrypt bool
 }
 
 // ReuseDigests spares a new fork from reading the files that are unchanged since an earlier rendering. It returns the
@@ -116,7 +117,11 @@ func (t *Tree) hashFile(rel string) (manifest.ListingEntry, error) {
 	if err != nil {
 		return manifest.ListingEntry{}, err
 	}
-	return t.hashResolved(rel, resolved)
+	entry, err := t.hashResolved(rel, resolved)
+	if err == nil && t.hashed[resolved].isGitCrypt {
+		err = gitCryptError(rel)
+	}
+	return entry, err
 }
 
 func (t *Tree) hashResolved(rel, resolved string) (manifest.ListingEntry, error) {
@@ -130,11 +135,11 @@ func (t *Tree) hashResolved(rel, resolved string) (manifest.ListingEntry, error)
 	file := t.earlier[resolved]
 	isUnchanged := file != nil && object != "" && file.object == object
 	if !isUnchanged || file.entry.Size > t.Limits.MountedFileSize {
-		entry, err := t.readEntry(rel, resolved)
-		if err != nil {
-			return entry, err
+		file = &hashedFile{object: object}
+		if err := t.readEntry(rel, resolved, file); err != nil {
+			return file.entry, err
 		}
-		file = &hashedFile{entry, object, t.Encrypted[resolved]}
+		file.isEncrypted = t.Encrypted[resolved]
 	}
 	if file.isEncrypted {
 		t.Encrypted[resolved] = true
@@ -144,10 +149,11 @@ func (t *Tree) hashResolved(rel, resolved string) (manifest.ListingEntry, error)
 }
 
 // readEntry streams a file through SHA-256.
-func (t *Tree) readEntry(rel, resolved string) (entry manifest.ListingEntry, err error) {
+func (t *Tree) readEntry(rel, resolved string, file *hashedFile) error {
+	entry := &file.entry
 	f, info, err := t.open(rel)
 	if err != nil {
-		return entry, err
+		return err
 	}
 	defer f.Close()
 	entry.Exec = info.Mode()&0o100 != 0
@@ -155,23 +161,24 @@ func (t *Tree) readEntry(rel, resolved string) (entry manifest.ListingEntry, err
 	for n := len(buf); n == len(buf); {
 		n, err = io.ReadFull(f, buf)
 		if err != nil && !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) {
-			return entry, fmt.Errorf("read %s: %w", rel, WithoutPath(err))
+			return fmt.Errorf("read %s: %w", rel, WithoutPath(err))
 		}
 		sum.Write(buf[:n])
+		file.isGitCrypt = file.isGitCrypt || entry.Size == 0 && isGitCrypt(buf[:n])
 		t.noteCiphertext(resolved, buf[:n])
 		// A file of a work tree can grow while it is read.
 		if entry.Size += int64(n); max(entry.Size, info.Size()) > t.Limits.MountedFileSize {
-			return entry, t.fileTooLarge(rel)
+			return t.fileTooLarge(rel)
 		}
 		if err := t.Canceled(); err != nil {
-			return entry, err
+			return err
 		}
 	}
 	if err := checkPointer(rel, buf[:min(entry.Size, maxPointer)]); err != nil {
-		return entry, err
+		return err
 	}
 	entry.Digest = "sha256:" + hex.EncodeToString(sum.Sum(nil))
-	return entry, nil
+	return nil
 }
 
 // noteCiphertext records a mounted file as encrypted if a chunk of it has an encrypted value.

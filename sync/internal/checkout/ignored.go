@@ -64,16 +64,6 @@ func matchesIgnorePattern(pattern string, parts []string) bool {
 	return false
 }
 
-// HasIgnoredFiles reports whether a directory of a work tree holds something that Git ignores.
-func (t *Tree) HasIgnoredFiles(dir string) bool {
-	for name := range t.ignored {
-		if manifest.IsWithin(name, dir) && !manifest.IsCachePath(name) {
-			return true
-		}
-	}
-	return false
-}
-
 // HiddenPaths returns the ignored paths that exist and were requested, sorted.
 func (t *Tree) HiddenPaths() []string { return slices.Sorted(maps.Keys(t.Hidden)) }
 

@@ -94,6 +94,9 @@ func (w *listing) file(name, resolved string) error {
 		return LimitError{fmt.Sprintf("directory %s has more than %s; mount a smaller one, or put the files into an image",
 			w.top, manifest.Bytes(w.tree.Limits.ContentSize))}
 	}
+	if w.tree.hashed[resolved].isGitCrypt {
+		w.omit(ruleGitCrypt, name, "it "+gitCryptAdvice) // the ciphertext stays, as in a locked checkout
+	}
 	w.blobs[entry.Digest] = manifest.BlobRef{Path: name, Size: entry.Size}
 	entry.Path = w.relative(name)
 	return w.add(entry)

@@ -74,3 +74,12 @@ func checkPointer(rel string, head []byte) error {
 	}
 	return nil
 }
+
+const (
+	ruleGitCrypt   = manifest.RuleTree + "git-crypt"
+	gitCryptAdvice = "is encrypted with git-crypt, which gitopsd cannot decrypt; encrypt it with SOPS instead"
+)
+
+func isGitCrypt(head []byte) bool { return bytes.HasPrefix(head, []byte("\x00GITCRYPT\x00")) }
+
+func gitCryptError(rel string) error { return UnusableError{ruleGitCrypt, rel + " " + gitCryptAdvice} }

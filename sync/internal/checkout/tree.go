@@ -266,6 +266,9 @@ func (t *Tree) Read(rel string) ([]byte, error) {
 			"or mount long values as files", rel, manifest.Bytes(t.Limits.FileSize))}
 	}
 	t.NamesCommit = t.NamesCommit || CommitVariable.Match(data)
+	if isGitCrypt(data) {
+		return nil, gitCryptError(rel)
+	}
 	return data, checkPointer(rel, data)
 }
 

@@ -8,6 +8,11 @@ type Inputs struct {
 	EnvFiles  map[string][]EnvFile    // by service, in order
 	Secrets   map[string]SecretSource // by key; an external secret has none
 	Decrypted map[string][]string     // the targets of the mounted SOPS files, by service
+	// NoRestart lists the services without a restart policy.
+	NoRestart []string
+	// Inline has the content of the configs and secrets that Compose cannot give to a read-only container, by section
+	// and key.
+	Inline map[string]map[string]string
 }
 
 // EnvFile is one env_file of a service.

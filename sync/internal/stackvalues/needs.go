@@ -18,7 +18,6 @@ type Needs struct {
 	Files        map[string]bool            // absent env files, and whether they are required
 	ProjectFiles map[string]bool            // env files used for interpolation
 	Values       map[string]string          // for interpolation
-	Seeds        map[string]bool
 	SecretFiles  map[string]string
 	Inputs       Inputs
 }
@@ -28,7 +27,7 @@ func NewNeeds() *Needs {
 	return &Needs{
 		Fields: map[string]string{}, derived: map[string][]string{}, Missing: map[string]variables.Reference{},
 		Files: map[string]bool{}, Required: map[string]bool{}, ProjectFiles: map[string]bool{},
-		Seeds: map[string]bool{}, SecretFiles: map[string]string{}, Keys: map[[2]string]manifest.Pos{},
+		SecretFiles: map[string]string{}, Keys: map[[2]string]manifest.Pos{},
 		Inputs: Inputs{EnvFiles: map[string][]EnvFile{}, Secrets: map[string]SecretSource{}, Decrypted: map[string][]string{}},
 	}
 }

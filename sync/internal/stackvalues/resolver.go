@@ -39,6 +39,7 @@ type Resolver struct {
 	Booleans    map[string]string            // the former spelling of that file's unencrypted SOPS booleans
 	UnsetLevel  manifest.Severity
 	Encrypted   []string // the SOPS files that were read
+	Missing []manifest.MissingInput // see [manifest.FoundStack]
 	Needs       *Needs   // nil unless the stack is surveyed
 }
 
@@ -177,10 +178,25 @@ func (r *Resolver) reportUnset(file string, list []envfile.Assignment, missed ma
 		for _, name := range a.Required {
 			if missed[name] {
 				variables.Record(vars.Unset, name, variables.Reference{Pos: manifest.Pos{File: file, Line: a.Line}})
+				r.Lack(manifest.InputVariable, name)
 			}
 		}
 	}
 	r.Problems = append(r.Problems, r.VariableProblems(vars)...)
+}
+
+// maxMissing limits the missing inputs of a stack, and maxMissingName each name, because they are stored.
+const (
+	maxMissing     = 100
+	maxMissingName = 200
+)
+
+// Lack records an input that an enabled service would start without.
+func (r *Resolver) Lack(kind manifest.InputKind, name string) {
+	input := manifest.MissingInput{Kind: kind, Name: fmt.Sprintf("%.*s", maxMissingName, name)}
+	if len(r.Missing) < maxMissing && !slices.Contains(r.Missing, input) {
+		r.Missing = append(r.Missing, input)
+	}
 }
 
 // VariableProblems reports the variables without a value.

@@ -30,7 +30,7 @@ func Substitute(s string, lookup func(string) (string, bool)) (string, error) {
 	if !strings.Contains(s, "$") {
 		return s, nil
 	}
-	x := expander{vars: &Set{Missing: map[string]Reference{}, Unset: map[string]Reference{}}, get: lookup, text: s}
+	x := expander{vars: New(nil), get: lookup, text: s}
 	return x.expand(s)
 }
 
@@ -142,25 +142,26 @@ func (x *expander) notify(name, value string) string {
 
 func (x *expander) value(name string) string {
 	v, ok := x.lookup(name)
-	if dir := x.shellDirectory(name); !ok && dir != "" {
-		return dir
+	if ok {
+		return v
 	}
-	if !ok {
+	dir := x.shellDirectory(name)
+	if dir == "" {
 		Record(x.vars.Unset, name, Reference{Pos: x.pos})
 	}
-	return v
+	return dir
 }
 
-// shellDirectory returns "." for $PWD and "~" for $HOME at the start of a path, as in ${PWD}/data:/data. An empty
-// value would turn it into a path at the root of the host.
+// shellPath matches a path that starts with $PWD or $HOME, also as a default: ${PWD}/data or ${BASE:-$PWD}/data.
+var shellPath = regexp.MustCompile(`^(?:\$\{\w+:?-)?(?:\$(PWD|HOME)|\$\{(PWD|HOME)\})\}?[/:]`)
+
+// shellDirectory returns "." for $PWD and "~" for $HOME at the start of a path. An empty value would turn it into a path
+// at the root of the host.
 func (x *expander) shellDirectory(name string) string {
-	dir := map[string]string{"PWD": ".", "HOME": "~"}[name]
-	for _, begin := range []string{"$" + name, "${" + name + "}"} {
-		if rest, ok := strings.CutPrefix(x.text, begin); dir != "" && ok && strings.IndexAny(rest, "/:") == 0 {
-			return dir
-		}
+	if m := shellPath.FindStringSubmatch(x.text); m == nil || m[1]+m[2] != name {
+		return ""
 	}
-	return ""
+	return map[string]string{"PWD": ".", "HOME": "~"}[name]
 }
 
 // expandBraced expands what is between ${ and }.
@@ -187,6 +188,7 @@ func (x *expander) expandBraced(s string) (string, error) {
 		if ok {
 			return v, nil
 		}
+		x.vars.HasDefault[name] = true
 		return x.expand(word)
 	case '+':
 		if ok {

@@ -20,6 +20,7 @@ type Set struct {
 	Values        map[string]string
 	Missing       map[string]Reference // required, as in ${X:?}
 	Unset         map[string]Reference // replaced by an empty string, as in ${X}
+	HasDefault map[string]bool // replaced by a default, as in ${X:-1}
 	expandedBytes *int                 // bytes that all texts expanded to so far
 }
 
@@ -38,12 +39,17 @@ func (l Reference) isBefore(m Reference) bool {
 
 // New returns a set with the given values, which may be nil.
 func New(values map[string]string) *Set {
-	return &Set{Values: values, Missing: map[string]Reference{}, Unset: map[string]Reference{}, expandedBytes: new(int)}
+	return &Set{
+Values: values, Missing: map[string]Reference{}, Unset: map[string]Reference{}, HasDefault: map[string]bool{},
+expandedBytes: new(int),
+}
 }
 
 // WithValues returns a set with other values that shares the recorded references and the size limit.
 func (v *Set) WithValues(values map[string]string) *Set {
-	return &Set{Values: values, Missing: v.Missing, Unset: v.Unset, expandedBytes: v.expandedBytes}
+	other := *v
+	other.Values = values
+	return &other
 }
 
 // Lookup returns the value of a variable, and whether it is set.
@@ -95,8 +101,8 @@ func (v *Set) Problems(stack string, unsetLevel manifest.Severity) []manifest.Pr
 		first := v.Missing[names[0]].Pos
 		out = append(out, manifest.Problem{
 			Severity: manifest.Error, Rule: "variable-required", Stack: stack, File: first.File, Line: first.Line,
-			Message: fmt.Sprintf("%s not set: %s; set %s in the stack's .env, under vars: in gitops.yaml, "+
-				"or with `gitopsctl var set --stack %s NAME`",
+			Message: fmt.Sprintf("%s not set: %s; run `gitopsctl var import .` for an ignored .env, or set %s under vars: "+
+				"in gitops.yaml or with `gitopsctl var set --stack %s NAME`",
 				diag.Plural(len(list), "required variable", "required variables"), strings.Join(list, ", "),
 				diag.Plural(len(list), "it", "them"), cmp.Or(stack, "STACK")),
 		})
@@ -112,10 +118,9 @@ func (v *Set) Problems(stack string, unsetLevel manifest.Severity) []manifest.Pr
 		first := unset[names[0]].Pos
 		out = append(out, manifest.Problem{
 			Severity: unsetLevel, Rule: "variable-unset", Stack: stack, File: first.File, Line: first.Line,
-			Message: fmt.Sprintf("unset variables default to an empty string: %s; set %s in the stack's .env, "+
-				"under vars: in gitops.yaml or with `gitopsctl var set --stack %s NAME`, add a default with ${NAME:-value}, "+
-				"or use $$ for a literal $",
-				strings.Join(names, ", "), diag.Plural(len(names), "it", "them"), cmp.Or(stack, "STACK")),
+			Message: fmt.Sprintf("unset variables default to an empty string: %s; run `gitopsctl var import .` for an "+
+				"ignored .env or `gitopsctl var set --stack %s NAME`, add a default with ${NAME:-value}, or use $$ for a literal $",
+				strings.Join(names, ", "), cmp.Or(stack, "STACK")),
 		})
 	}
 	return out

@@ -1,0 +1,117 @@
+package accept
+
+// This file holds a stack whose services would start without an input that its deployed version did not lack.
+
+// inputAdvice says, for each kind of input, what would happen and how to supply it. Each text takes the list of names.
+var inputAdvice = []struct {
+	kind   manifest.InputKind
+	id     string
+	format string
+}{
+	{manifest.InputVariable, catalog.InputMissing, "no value is stored for %s, so a service would get an empty one: " +
+		"run `gitopsctl var import .` in the checkout, or write ${NAME:-} for an optional variable and $$ for a literal $"},
+	{manifest.InputFile, catalog.InputMissing, "the commit lacks %s, so a service would get an empty directory in its " +
+		"place: commit it, with SOPS if it has secrets, or use an external config or a host path; " +
+		"a trailing slash marks a directory"},
+	{manifest.InputDirectory, catalog.DataSourceMissing, "a read-only mount would be empty, because the commit has no " +
+		"files at %s: correct the mount's path, commit the files, or use a host path"},
+	{manifest.InputBuildEnv, catalog.InputMissing, "a build would lack %s, whose values are stored outside Git: " +
+		"pass them under build.args or build.secrets, and list the file in .dockerignore"},
+}
+
+// checkMissingInputs holds each such stack.
+func (a *acceptance) checkMissingInputs() (holds []hold) {
+	for _, next := range a.changedStacks() {
+		missing, stacks := a.missingInputs(next), []string{next.Name}
+		if len(missing) == 0 {
+			continue
+		}
+		for _, user := range data.UsersOf(next) {
+			for _, old := range a.revision.Predecessors(user) {
+				stacks = append(stacks, old.Stack)
+			}
+		}
+		slices.Sort(stacks)
+		stacks = slices.Compact(stacks)
+		for _, name := range stacks {
+			missing = slices.DeleteFunc(missing, func(input manifest.MissingInput) bool { return a.hasLacked(name, input) })
+		}
+		for _, advice := range inputAdvice {
+			var names []string
+			for _, input := range missing {
+				if input.Kind == advice.kind {
+					names = append(names, input.Name)
+				}
+			}
+			if len(names) > 0 {
+				why := plan.Reasonf(advice.id, advice.format, state.ListSome(names))
+				holds = append(holds, hold{why: why, stacks: slices.Clone(stacks), isAboutInputs: true})
+			}
+		}
+	}
+	return holds
+}
+
+// hasLacked reports whether a stack was accepted without an input.
+func (a *acceptance) hasLacked(name string, input manifest.MissingInput) bool {
+	s := lookup.Stack(a.v, name)
+	isFirstRendering := !a.recordsInputs() || a.src.Reading < compat.InputsReading
+	isUnrecorded := s.Applied != nil && isFirstRendering && input.Kind != manifest.InputDirectory
+	if isUnrecorded || slices.Contains(s.Lacks, input) {
+		return true
+	}
+	if s.Applied == nil {
+		return false
+	}
+	applied, _ := a.v.Rendered(s.Applied.Release) // its mounts show even what no release has recorded
+	return slices.Contains(emptyMounts(&applied, []manifest.MissingInput{input}), input)
+}
+
+// recordsInputs reports whether all nodes can read [state.Stack.Lacks].
+func (a *acceptance) recordsInputs() bool { return cmp.Or(a.in.Format, state.Format) >= state.InputsFormat }
+
+// missingInputs lists what a rendered stack would start without.
+func (a *acceptance) missingInputs(next *manifest.Stack) (missing []manifest.MissingInput) {
+	if a.found == nil {
+		a.found = map[string][]manifest.MissingInput{}
+		for _, f := range a.in.Bundle.Found {
+			a.found[f.Name] = f.Lacks
+		}
+	}
+	for _, input := range a.found[next.Name] {
+		if input.Kind != manifest.InputFile {
+			missing = append(missing, input)
+		}
+	}
+	return append(missing, emptyMounts(next, a.found[next.Name])...)
+}
+
+// emptyMounts lists the data mounts of a stack that stand for an input: the files among some inputs, and the read-only
+// directories that no service of it can fill.
+func emptyMounts(stack *manifest.Stack, inputs []manifest.MissingInput) (empty []manifest.MissingInput) {
+	for i := range stack.Services {
+		for _, m := range data.LocalMounts(stack, &stack.Services[i]) {
+			if m.Kind != manifest.MountData {
+				continue
+			}
+			input := manifest.MissingInput{Kind: manifest.InputFile, Name: m.Source}
+			isFile := slices.Contains(inputs, input)
+			if !isFile {
+				input.Kind = manifest.InputDirectory
+			}
+			if !slices.Contains(empty, input) && (isFile || m.ReadOnly && !hasWriter(stack, m)) {
+				empty = append(empty, input)
+			}
+		}
+	}
+	return empty
+}
+
+// hasWriter reports whether a service of the stack can fill a read-only mount.
+func hasWriter(stack *manifest.Stack, m manifest.Mount) bool {
+	m.ReadOnly = false
+	read, _ := data.MountOf(stack, "", m)
+	return slices.ContainsFunc(stack.Services, func(s manifest.Service) bool {
+		return slices.ContainsFunc(data.Mounts(stack, &s, nil), read.Overlaps)
+	})
+}

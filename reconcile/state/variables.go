@@ -1,0 +1,6 @@
+package state
+
+// VariableListings are the sets of stored variables without their sealed values, by the name of their secret.
+const VariableListings Records[manifest.VariableSet] = "variables"
+
+func init() { Declare(VariableListings) }
