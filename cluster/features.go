@@ -34,7 +34,8 @@ func (n *Node) Member() *membership.Manager { return n.member }
 func (n *Node) addCommands() {
 	host := n.Host()
 	n.deploy = deployops.Commands{
-		Host: host, Sources: n.cfg.Sources, Reviewer: n.reviewer, Pipeline: pipelineOf, OwnPolicy: n.cfg.OwnPolicy,
+		Host: host, Sources: n.cfg.Sources, Reviewer: n.reviewer, Pipeline: pipelineOf,
+		OwnPolicy: n.cfg.OwnPolicy, PolicyDir: n.cfg.PolicyDir,
 	}
 	n.Add(
 		n.deploy.Feature(),

@@ -201,6 +201,9 @@ func (n *Node) SetOwnPolicy(ctx context.Context, src policy.Source) error {
 	if err := n.reviewer.SetLocalPolicy(ctx, src); err != nil {
 		return err
 	}
+	if _, isReplaced := admission.PolicySource(n.View()); isReplaced || n.reviewer.PolicyHash() == "" {
+		return nil
+	}
 	if _, isLeader := n.cfg.Store.Leading(); !isLeader {
 		n.reviewer.UseLocalPolicy()
 		return nil

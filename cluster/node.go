@@ -60,6 +60,7 @@ type Config struct {
 	// which rules out adding a policy source.
 	Policy    *policy.Engine
 	OwnPolicy bool
+	PolicyDir string // where Policy is from
 	Harden    policy.Defaults
 	// Initial lists sources to add if they do not exist.
 	Initial []admission.Source
@@ -145,6 +146,7 @@ func New(cfg Config, w worker.Config) *Node {
 		Images:     w.Images,
 		PeerImages: w.Peers,
 		Policy:     cfg.Policy,
+		OwnPolicy:  cfg.OwnPolicy,
 		Harden:     cfg.Harden,
 		Initial:    cfg.Initial,
 		Now:        cfg.Now,

@@ -1,6 +1,9 @@
 package api
 
 import (
+	"os"
+	"strings"
+
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -19,9 +22,9 @@ var (
 	// MarkPulled lets a refresh ask the registry for an imported image.
 	MarkPulled = newEndpoint[PulledImage, struct{}]("POST /v1/images/pulled", RoleAdmin, clusterScope,
 		"Record that an image which was imported on this node came from its registry")
-	// CheckHostPaths returns, for each path that policy would deny, the rule that does.
-	CheckHostPaths = newEndpoint[HostPathsQuery, map[string]string]("POST /v1/policy/host-paths", RoleAdmin, clusterScope,
-		"Check whether a stack may write to some host paths")
+	// CheckHostPaths returns the rules of policy that would deny a service some writable host paths.
+	CheckHostPaths = newEndpoint[HostPathsQuery, []string]("POST /v1/policy/host-paths", RoleAdmin, clusterScope,
+		"Check whether a service may write to some host paths")
 	// Adopt records that Operation.Node has data for the stopped Operation.Stack, and starts the stack.
 	Adopt = newAction("adopt", RoleAdmin, clusterScope, func(op Operation, _ AdoptedData) error {
 		return op.require(op.Stack != "" && op.Node != "", "a stack and a node")
@@ -39,10 +42,11 @@ type PulledImage struct {
 
 // HostPathsQuery is the request of [CheckHostPaths].
 type HostPathsQuery struct {
-	Source string `json:"source"`
-	Stack string `json:"stack"`
-	// Paths has the absolute paths of each service.
-	Paths map[string][]string `json:"paths"`
+	Source  string `json:"source"`
+	Stack   string `json:"stack"`
+	Service string `json:"service"`
+	// Paths are the absolute names of one directory or file, such as a link and its target.
+	Paths []string `json:"paths"`
 }
 
 // DigestImport is the request of [ImportDigest].
@@ -103,6 +107,12 @@ type Layout struct {
 	KeepsHostnames bool `json:"keepsHostnames,omitempty"`
 	// Networks has the stack's networks by name, each with the subnet that a new task would get.
 	Networks map[string]manifest.Network `json:"networks,omitempty"`
+}
+
+// IsThisMachine reports whether the calling program runs on the node of the layout.
+func (l Layout) IsThisMachine() bool {
+	boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
+	return err == nil && strings.TrimSpace(string(boot)) == l.Boot
 }
 
 // WrittenMount is a node's copy of a mounted repository path.

@@ -93,6 +93,9 @@ func NewRequestID() string {
 	return hex.EncodeToString(b[:])
 }
 
+// HasToken reports whether the client signs in with an access token, and not through the local socket.
+func (c *Client) HasToken() bool { return c.token != "" }
+
 // Version returns the daemon's version and identity.
 func (c *Client) Version(ctx context.Context) (Version, error) {
 	return ask[Version](ctx, c, "GET", versionPath, nil, nil)

@@ -82,10 +82,10 @@ func TestEventsReportAGap(t *testing.T) {
 	}
 	f.apply(t, slices.Concat(gc.Collect(f.View()).Items...)...)
 	for q, want := range map[EventQuery]bool{
-		{After: "1"}:                     true,
-		{After: "1", Audit: true}:        false,
-		{After: "3"}:                     false,
-		{}:                               false,
+		{After: "1"}:              true,
+		{After: "1", Audit: true}: false,
+		{After: "3"}:              false,
+		{}:                        false,
 	} {
 		if got := hasGap(q); got != want {
 			t.Errorf("%+v: gap = %v", q, got)

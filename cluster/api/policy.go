@@ -28,6 +28,9 @@ type PolicyInfo struct {
 	model.Overview
 	Source   string            `json:"source,omitempty"` // empty for a directory or the default policy
 	Revision manifest.Revision `json:"revision,omitzero"`
+	// Directory is where the leader, whose ID is Node, reads the policy if there is no Source.
+	Directory string `json:"directory,omitempty"`
+	Node      string `json:"node,omitempty"`
 }
 
 // VisiblePolicy removes what a policy says about the stacks outside the caller's scope.
@@ -35,7 +38,7 @@ func (r Reader) VisiblePolicy(info PolicyInfo) PolicyInfo {
 	if len(r.caller.Stacks) == 0 {
 		return info
 	}
-	info.Lifts = ""
+	info.Lifts, info.Directory, info.Node = "", "", ""
 	info.Exemptions = without(info.Exemptions, func(x model.Exemption) bool {
 		isForOther := x.Source != "" && r.caller.hasSources() && !r.caller.ownsSource(x.Source)
 		return isForOther || !r.caller.sees(x.Stack) && !r.caller.ownsSource(x.Source)

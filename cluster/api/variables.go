@@ -22,6 +22,9 @@ var (
 	// ListValues lists stored variables and SOPS recipients. It returns no sealed value.
 	ListValues = newEndpoint[ValuesQuery, ValuesInfo]("GET /v1/values", RoleViewer, stackScope,
 		"List stored variables and SOPS recipients")
+	// CompareVariables reports, for each variable that is stored in a scope, whether the request has the same value.
+	CompareVariables = newEndpoint[manifest.VariableSet, map[string]bool]("POST /v1/values/compare", RoleAdmin, clusterScope,
+		"Compare variables with the stored ones")
 
 	// CreateSOPSKey generates an age key unless the cluster has one.
 	CreateSOPSKey = newAction[struct{}]("sops.create", RoleAdmin, clusterScope, nil, takesSource)

@@ -16,6 +16,8 @@ import (
 
 	"github.com/gitopsd/gitopsd/cmd/internal/adopt"
 	"github.com/gitopsd/gitopsd/cmd/internal/formats"
+	"github.com/gitopsd/gitopsd/cmd/internal/ignored"
+	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/compose"
 	"github.com/gitopsd/gitopsd/sync/plain"
 )
@@ -35,9 +37,9 @@ their source without --yes first. Adopt projects that share a network in one com
 gitops.yaml, a project gets the stack of this node that has its directory.
 
 After a preview, adopt imports the images and ignored env files, and compares each container with
-the commit. Then it stops all containers, copies their volumes and relative data paths, and starts
-the stacks. If that fails or is interrupted, all projects run in Docker again, with the data that
-the stacks have written meanwhile.
+the commit. Then it stops all containers, copies their volumes, and starts the stacks. Relative data
+paths stay in the checkout. If that fails or is interrupted, all projects run in Docker again, with
+the data that the stacks have written meanwhile.
 
 --undo returns projects to Docker, together with those that were adopted in the same command, and
 copies the newer data back. It starts the old containers, so after an update use eject instead.
@@ -57,6 +59,7 @@ Exit codes: 0 success, 2 error.`,
 	}
 	f := cmd.Flags()
 	f.BoolVar(&o.All, "all", false, "adopt every running project that a source has a stack for")
+	f.BoolVar(&o.Copy, "copy", false, "copy relative data paths out of the checkout, instead of using them in place")
 	f.BoolVar(&o.dryRun, "dry-run", false, "print the preview and change nothing")
 	f.BoolVarP(&o.yes, "yes", "y", false, "do not prompt for confirmation")
 	f.BoolVar(&o.Force, "force", false, "accept differences from the commit, lost files, and unhealthy or cut-off containers")
@@ -113,7 +116,7 @@ func (c *cli) adopt(ctx context.Context, o adoptOptions) error {
 	if o.dryRun {
 		return nil
 	}
-	if err := confirm("this stops " + names + " until the data is copied"); err != nil {
+	if err := confirm("this stops " + names + " until the data is copied" + copiedPaths(previews)); err != nil {
 		return err
 	}
 	if err = adoption.Run(ctx); err == nil {
@@ -123,13 +126,35 @@ func (c *cli) adopt(ctx context.Context, o adoptOptions) error {
 	return err
 }
 
+// copiedPaths names the relative paths whose originals become stale.
+func copiedPaths(previews []adopt.Preview) string {
+	var names []string
+	for _, p := range previews {
+		for _, d := range p.Data {
+			if d.Reason != "" {
+				names = append(names, d.Name)
+			}
+		}
+	}
+	if len(names) == 0 {
+		return ""
+	}
+	return ", and leaves a stale original of " + state.ListSome(names)
+}
+
 // warnAboutAdoption prints the warnings of a preview, and returns the names of its projects.
 func (c *cli) warnAboutAdoption(previews []adopt.Preview, skipped []string) string {
 	var names, rules []string
-	isCopied := false
+	var isInCheckout, isCopied bool
 	for _, p := range previews {
 		names, rules = append(names, p.Project), append(rules, p.StaleRules...)
-		isCopied = isCopied || slices.ContainsFunc(p.Data, func(d adopt.Data) bool { return d.Action == adopt.Copy })
+		for _, d := range p.Data {
+			isInCheckout = isInCheckout || d.Action == adopt.InPlace && d.Kind == "path"
+			isCopied = isCopied || d.Action == adopt.Copy || len(d.Ignored) > 0
+		}
+	}
+	if isInCheckout {
+		c.note("the checkout holds live data: do not delete it, and do not run `git clean -x` in it")
 	}
 	if isCopied {
 		c.note("the originals of copied data are no longer updated; point backup jobs and scripts at the copies")
@@ -156,7 +181,7 @@ func (cache surveys) project(
 		opts.Root = dir
 		opts.Ignored, err = fs.Glob(os.DirFS(dir), "*.env*")
 	} else {
-		opts.Ignored, err = ignoredFiles(ctx, opts.Root)
+		opts.Ignored, err = ignored.List(ctx, opts.Root)
 	}
 	if err != nil {
 		return compose.StackSurvey{}, err
@@ -237,11 +262,14 @@ func listAdoptionSteps(p adopt.Preview, step func(name string, objects ...string
 		}
 		switch d.Action {
 		case adopt.Copy:
-			step("copy", name+" ("+plain.Size(d.Bytes)+") to "+d.Destination)
+			step("copy", strings.TrimSuffix(name+" ("+plain.Size(d.Bytes)+") to "+d.Destination+", because "+d.Reason, ", because "))
 		case adopt.InPlace:
 			step("use in place", name)
 		case adopt.FromGit:
 			step("take from Git", name)
+			if len(d.Ignored) > 0 {
+				step("copy ignored files", state.ListSome(d.Ignored)+" of "+name)
+			}
 		default:
 			step("keep", name)
 		}

@@ -1,5 +1,15 @@
 package main
 
+import (
+	"cmp"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
 // withAll adds --all to a command whose argument is a stack. It then runs for each stack that gitopsd operates. One
 // failure stops no other stack. isIrrelevant selects the errors that are none with --all.
 func (c *cli) withAll(cmd *cobra.Command, isIrrelevant func(error) bool) *cobra.Command {

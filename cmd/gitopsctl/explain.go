@@ -14,7 +14,6 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api/report"
 	"github.com/gitopsd/gitopsd/cluster/status/explain"
 	"github.com/gitopsd/gitopsd/policy"
-	"github.com/gitopsd/gitopsd/reconcile/team"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -117,45 +116,26 @@ func (c *cli) writeExemption(ctx context.Context, rule string) {
 	ctx, cancel := context.WithTimeout(ctx, lookLimit)
 	defer cancel()
 	status, _ := c.daemon().Status(ctx, "")
-	var subjects []string
+	var entries []exemption
 	for _, s := range status.Stacks {
 		isAsked := func(p manifest.Problem) bool { return p.Rule == rule && p.Severity != manifest.Notice }
-		if !slices.ContainsFunc(s.Problems, isAsked) {
-			continue
-		}
-		for _, p := range s.Problems {
-			subject := fmt.Sprintf("%s\n      source: %q\n      stack: %q", report.CleanLine(p.Rule), team.Of(s.Source), s.Name)
-			if p.Service != "" {
-				subject += fmt.Sprintf("\n      service: %q", p.Service)
-			}
-			if p.Subject != "" {
-				subject += fmt.Sprintf("\n      path: %q", p.Subject)
-			}
-			blocks := isPolicyRule(p.Rule) && p.Severity == manifest.Error
-			if (isAsked(p) || blocks) && !slices.Contains(subjects, subject) {
-				subjects = append(subjects, subject)
-			}
+		if slices.ContainsFunc(s.Problems, isAsked) {
+			selected := slices.DeleteFunc(slices.Clone(s.Problems), func(p manifest.Problem) bool { return !isAsked(p) && !isDenial(p) })
+			entries = append(entries, exemptionsFor(s.Source, s.Name, selected)...)
 		}
 	}
-	if len(subjects) == 0 {
-		subjects = []string{report.CleanLine(rule) + "\n      stack: STACK # no deployed commit has this finding, so take both names from the plan\n      service: SERVICE"}
+	if len(entries) == 0 { // no deployed commit has this finding
+		entries = []exemption{{Rule: rule, Stack: "STACK", Service: "SERVICE"}}
 	}
-	file := "/etc/gitopsd/policy/" + policy.ExemptionsFile
-	activation := "If the agent has --policy, use that directory: it applies within seconds. Otherwise run:\n\n" +
-		"  sudo gitopsd install --policy /etc/gitopsd/policy"
-	if i := slices.IndexFunc(status.Sources, func(s api.SourceStatus) bool { return s.Policy }); i >= 0 {
-		name := report.CleanLine(status.Sources[i].Name)
-		file, activation = policy.ExemptionsFile+" in the source "+name, "Then push it and run:\n\n  gitopsctl sync "+name
-	} else if info, _ := api.GetPolicy.Call(ctx, c.daemon(), struct{}{}); info.Source != "" { // outside the token's scope
-		file = policy.ExemptionsFile + " in the source " + report.CleanLine(info.Source)
-		activation = "Ask an administrator to push it."
+	for i := range entries {
+		entries[i].Reason, entries[i].Until = "WHY IT IS NEEDED", time.Now().Add(exemptionTerm).Format(time.DateOnly)
 	}
-	fmt.Fprintf(c.out, "\nTo allow it anyway, add this to %s:\n\n  exemptions:\n", file)
-	for _, subject := range subjects {
-		fmt.Fprintf(c.out, "    - rule: %s\n      reason: WHY IT IS NEEDED\n      until: %s # or never\n",
-			subject, time.Now().Add(exemptionTerm).Format(time.DateOnly))
+	info, _ := api.GetPolicy.Call(ctx, c.daemon(), struct{}{})
+	if info.Source == "" {
+		fmt.Fprintf(c.out, "\nTo allow it anyway, run this on the server:\n\n  sudo gitopsctl policy exempt %s --reason TEXT\n",
+			report.CleanLine(entries[0].Stack))
 	}
-	fmt.Fprintf(c.out, "\n%s\n", activation)
+	c.writeExemptions(info, entries)
 }
 
 // found explains a rule by what it said of the stacks that there are. A daemon that does not answer found nothing.

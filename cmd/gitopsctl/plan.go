@@ -35,6 +35,7 @@ func (c *cli) planCmd() *cobra.Command {
 and the policy verdict. Nothing is deployed.
 
 PATH is a local checkout, or the source's directory within it, including uncommitted changes.
+An admin also sees which files that Git ignores there differ from what the cluster has.
 With --revision, the daemon fetches a branch, tag, pull request ref or commit. With neither, the
 newest commit of the source is planned.
 
@@ -134,10 +135,14 @@ func (c *cli) preview(ctx context.Context, o planOptions) (api.Preview, error) {
 		o.source = stacks[0].Name
 	}
 	o.render.source = o.source
-	b, err := c.loadAsSource(ctx, o.render)
+	if err := c.useStoredValues(ctx, &o.render); err != nil {
+		return api.Preview{}, err
+	}
+	b, err := o.render.load(ctx)
 	if err != nil {
 		return api.Preview{}, err
 	}
+	b.Problems = append(b.Problems, c.ignoredProblems(ctx, o.render, b)...)
 	return c.daemon().PlanBundle(ctx, b)
 }
 

@@ -23,8 +23,8 @@ type policyOptions struct {
 
 func (c *cli) policyCmd() *cobra.Command {
 	return parent("policy", "Check files against policy, and list and test rules",
-		`Check files against policy, and list and test its rules. Only learned needs a daemon.`,
-		c.policyCheckCmd(), c.policyTestCmd(), c.policyRulesCmd(), c.policyLearnedCmd())
+		`Check files against policy, and list and test its rules. Only exempt and learned need a daemon.`,
+		c.policyCheckCmd(), c.policyExemptCmd(), c.policyTestCmd(), c.policyRulesCmd(), c.policyLearnedCmd())
 }
 
 func (c *cli) policyCheckCmd() *cobra.Command {

@@ -35,8 +35,9 @@ func (c *cli) withScope(cmd *cobra.Command, scope *manifest.VariableScope) *cobr
 	f.StringVar(&scope.File, "env-file", "",
 		"supply this env_file instead of .env; the `path` is relative to the stack or source")
 	f.BoolVar(&scope.Preview, "preview", false, "use the separate variables of pull request previews")
-	cmd.PreRunE = func(*cobra.Command, []string) error {
-		if scope.Stack == "" && scope.Source == "" && scope.Node == "" {
+	cmd.PreRunE = func(cmd *cobra.Command, args []string) error {
+		isCheckout := cmd.Name() == "import" && isDirectory(args[0])
+		if !isCheckout && scope.Stack == "" && scope.Source == "" && scope.Node == "" {
 			return errors.New("specify --stack NAME, --node NAME, or --source NAME for all stacks of a source")
 		}
 		return c.only()
@@ -86,19 +87,30 @@ Exit codes: 0 success, 2 error.`,
 func (c *cli) varImportCmd() *cobra.Command {
 	var set manifest.VariableSet
 	var plain []string
+	var yes bool
 	cmd := &cobra.Command{
-		Use:   "import FILE",
-		Short: "Import variables from an env file",
-		Long: `Set all variables of a file in .env syntax in one step; - is standard input. Other stored variables
+		Use:   "import DIRECTORY | FILE",
+		Short: "Import variables from the env files of a checkout, or from one file",
+		Long: `With the DIRECTORY of a source in a checkout, store the env files that its stacks use and Git ignores.
+A variable is in clear text only if a field needs that. Replacing a value needs a confirmation.
+After git mv, this also stores the new paths of the data that adopt has left in the checkout.
+
+With a FILE, set all its variables in one step; - is standard input. Other stored variables
 are kept. References are resolved now: by earlier lines and, with --env-file, by the .env beside
 FILE. "gitopsctl init" lists the variables that need --plain. A plain variable stays plain if its
 value is unchanged, or if a field needs that.
 
 Exit codes: 0 success, 2 error.`,
-		Example: "  gitopsctl var import --stack shop --plain TAG,DOMAIN shop/.env\n" +
+		Example: "  gitopsctl var import .\n  gitopsctl var import --stack shop --plain TAG,DOMAIN shop/.env\n" +
 			"  gitopsctl var import --stack shop --env-file db.env shop/db.env",
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
+			if isDirectory(args[0]) {
+				if len(plain) > 0 || set.Node+set.File != "" || set.Preview {
+					return errors.New("with a directory, only --source and --stack apply; name a file for the other flags")
+				}
+				return c.importCheckout(cmd.Context(), renderOptions{path: args[0], source: set.Source}, set.Stack, yes)
+			}
 			if set.Variables, err = c.readEnvFile(cmd.Context(), args[0], set.File != ""); err != nil {
 				return err
 			}
@@ -115,6 +127,7 @@ Exit codes: 0 success, 2 error.`,
 			return c.operate(cmd.Context(), api.SetVariables.With(api.Operation{}, set))
 		},
 	}
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "replace the values of a directory without a confirmation")
 	cmd.Flags().StringSliceVar(&plain, "plain", nil, "store the variables with these `names` in clear text")
 	return c.withScope(cmd, &set.VariableScope)
 }

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"fmt"
@@ -13,33 +12,12 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cmd/internal/ignored"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 	"github.com/gitopsd/gitopsd/sync/render"
 )
 
 // This file makes a work tree look to local checks as its next commit will to the daemon.
-
-// ignoredFiles lists the untracked files and directories that Git ignores, relative to the root of a
-// work tree. Outside a repository there are none.
-func ignoredFiles(ctx context.Context, root string) ([]string, error) {
-	info, err := os.Stat(filepath.Join(root, ".git"))
-	if err == nil && info.IsDir() {
-		_, err = os.Stat(filepath.Join(root, ".git", "HEAD"))
-	}
-	if os.IsNotExist(err) {
-		return nil, nil
-	}
-	var stderr bytes.Buffer
-	cmd := exec.CommandContext(ctx, "git", "-c", "core.fsmonitor=false",
-		"ls-files", "-z", "--others", "--ignored", "--exclude-standard", "--directory")
-	cmd.Dir, cmd.Stderr = root, &stderr
-	out, err := cmd.Output()
-	if err != nil {
-		line, _, _ := strings.Cut(stderr.String(), "\n")
-		return nil, fmt.Errorf("list the files that Git ignores: %w %s", err, line)
-	}
-	return strings.FieldsFunc(string(out), func(r rune) bool { return r == 0 }), nil
-}
 
 // gitOutput queries the repository of a work tree. It returns "" without Git, a repository or a result.
 func gitOutput(ctx context.Context, root string, args ...string) string {
@@ -58,8 +36,8 @@ func remoteURLs(ctx context.Context, root string) (urls []string) {
 
 // hideIgnored sets opts.Ignored, or returns a notice that says why ignored files are read.
 func hideIgnored(ctx context.Context, opts *render.Options, target string) []manifest.Problem {
-	ignored, err := ignoredFiles(ctx, opts.Root)
-	if slices.ContainsFunc(ignored, func(name string) bool { return manifest.IsWithin(target, path.Clean(name)) }) {
+	names, err := ignored.List(ctx, opts.Root)
+	if slices.ContainsFunc(names, func(name string) bool { return manifest.IsWithin(target, path.Clean(name)) }) {
 		err = fmt.Errorf("%s itself is ignored", target)
 	}
 	if err != nil {
@@ -68,7 +46,7 @@ func hideIgnored(ctx context.Context, opts *render.Options, target string) []man
 			Message: fmt.Sprintf("the result includes files that a commit may lack: %v", err),
 		}}
 	}
-	opts.Ignored = ignored
+	opts.Ignored = names
 	return nil
 }
 
@@ -106,9 +84,16 @@ func loadWithin(ctx context.Context, opts render.Options) (*manifest.Bundle, err
 
 // loadAsSource renders a directory as the given source of the cluster, with its name and stored variables.
 func (c *cli) loadAsSource(ctx context.Context, o renderOptions) (*manifest.Bundle, error) {
+	if err := c.useStoredValues(ctx, &o); err != nil {
+		return nil, err
+	}
+	return o.load(ctx)
+}
+
+func (c *cli) useStoredValues(ctx context.Context, o *renderOptions) error {
 	info, err := api.ListValues.Call(ctx, c.daemon(), api.ValuesQuery{Source: o.source})
 	if err != nil {
-		return nil, err
+		return err
 	}
 	o.cluster = cmp.Or(o.cluster, info.Cluster)
 	o.values = &manifest.Values{
@@ -122,5 +107,33 @@ func (c *cli) loadAsSource(ctx context.Context, o renderOptions) (*manifest.Bund
 			}
 		}
 	}
-	return o.load(ctx)
+	return nil
+}
+
+// checkout prepares the comparison of a directory's ignored files. The options must have the stored values.
+func (c *cli) checkout(ctx context.Context, o renderOptions) (ignored.Checkout, error) {
+	opts, _, err := o.options(ctx)
+	return ignored.Checkout{Client: c.daemon(), Options: opts}, err
+}
+
+// ignoredProblems says where the ignored files of a checkout differ from what the cluster has. Only an admin may know.
+func (c *cli) ignoredProblems(ctx context.Context, o renderOptions, b *manifest.Bundle) (problems []manifest.Problem) {
+	checkout, err := c.checkout(ctx, o)
+	if err != nil || len(checkout.Options.Ignored) == 0 {
+		return nil
+	}
+	changes, err := checkout.Changes(ctx)
+	if api.KindOf(err) == api.Denied {
+		return nil
+	} else if err != nil {
+		c.note("the files that Git ignores were not compared: %v", err)
+		return nil
+	}
+	for _, change := range changes {
+		problems = append(problems, change.Problem())
+	}
+	for i := range b.Stacks {
+		problems = append(problems, checkout.MountProblems(ctx, &b.Stacks[i])...)
+	}
+	return problems
 }

@@ -49,7 +49,7 @@ func (o *options) addAgentFlags(f *pflag.FlagSet) {
 		"countable resource such as gpu=2, for generic_resources reservations")
 	f.StringVar(&o.pluginDir, "plugin-dir", "", "directory with the sockets of volume plugins (default /run/docker/plugins)")
 	f.StringVar(&o.policyDir, "policy", "",
-		"directory with policy.yaml, exemptions.yaml and *.rego; to use Git, see gitopsctl source add --policy")
+		"directory with policy.yaml, exemptions.yaml and *.rego (default DATA-DIR/policy); to use Git, see gitopsctl source add --policy")
 	f.StringVar(&o.policyLevel, "policy-level", "enforce", "enforce, warn or off, unless the policy sets a level")
 	f.StringVar(&o.memory, "default-memory", "",
 		"memory limit for containers that set none, such as 512MiB (default unlimited)")

@@ -51,7 +51,7 @@ func (d *daemon) loadSettings(ctx context.Context) (err error) {
 	if d.config.Harden, err = d.opts.hardening(); err != nil {
 		return err
 	}
-	d.config.OwnPolicy = d.opts.policyDir != ""
+	d.config.OwnPolicy, d.config.PolicyDir = d.opts.policyDir != "", d.opts.policyDirectory()
 	d.config.Policy, err = d.opts.policy(ctx)
 	return err
 }

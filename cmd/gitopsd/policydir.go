@@ -2,14 +2,20 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
+	"reflect"
 	"strings"
 	"sync/atomic"
 	"time"
+
+	"github.com/fsnotify/fsnotify"
 
 	"github.com/gitopsd/gitopsd/cluster"
 	"github.com/gitopsd/gitopsd/cluster/api"
@@ -21,7 +27,8 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// This file follows the directory of --policy. It is polled, because tools replace it in many ways.
+// This file follows the policy directory. That of --policy is polled, because tools replace it in many ways. The default
+// one is watched, so that an idle agent stays idle.
 
 const (
 	policyPoll = 2 * time.Second
@@ -39,24 +46,30 @@ type savedPolicy struct {
 
 func (o *options) savedPolicyFile() string { return filepath.Join(o.dataDir, "policy.json") }
 
+// policyDirectory returns the directory of --policy, or else the default one.
+func (o *options) policyDirectory() string {
+	return cmp.Or(o.policyDir, filepath.Join(o.dataDir, "policy"))
+}
+
 func (o *options) readPolicyDir() (policy.Source, error) {
-	src, err := policy.LoadSource(os.DirFS(o.policyDir))
+	if _, err := os.Stat(o.policyDirectory()); o.policyDir == "" && errors.Is(err, fs.ErrNotExist) {
+		return policy.Source{}, nil
+	}
+	src, err := policy.LoadSource(os.DirFS(o.policyDirectory()))
 	if err != nil {
-		return src, fmt.Errorf("read the policy source %s: %w", o.policyDir, err)
+		return src, fmt.Errorf("read the policy source %s: %w", o.policyDirectory(), err)
 	}
 	return src, nil
 }
 
 // policy returns the policy that the agent starts with. If the directory has an error, that is its last valid content.
+// The default directory never keeps the agent from starting.
 func (o *options) policy(ctx context.Context) (engine *policy.Engine, err error) {
 	level, err := policy.ParseLevel(o.policyLevel)
 	if err != nil {
 		return nil, fmt.Errorf("--policy-level: %w", err)
 	}
 	opts := policy.Options{Level: level, Private: []string{o.dataDir, o.runDir}}
-	if o.policyDir == "" {
-		return policy.New(ctx, opts)
-	}
 	if opts.Source, err = o.readPolicyDir(); err == nil {
 		engine, err = policy.New(ctx, opts)
 	}
@@ -65,11 +78,15 @@ func (o *options) policy(ctx context.Context) (engine *policy.Engine, err error)
 	}
 	var saved savedPolicy
 	data, _ := os.ReadFile(o.savedPolicyFile()) // without it, the directory is all there is
-	if json.Unmarshal(data, &saved) != nil || saved.Dir != o.policyDir {
-		return engine, err
+	if json.Unmarshal(data, &saved) == nil && saved.Dir == o.policyDirectory() {
+		opts.Source = saved.Source
+		engine, err = policy.New(ctx, opts)
 	}
-	opts.Source = saved.Source
-	return policy.New(ctx, opts)
+	if err != nil && o.policyDir == "" {
+		opts.Source = policy.Source{}
+		return policy.New(ctx, opts)
+	}
+	return engine, err
 }
 
 type policyWatcher struct {
@@ -81,9 +98,6 @@ type policyWatcher struct {
 
 // watchPolicyDir returns the feature that activates each change of the policy directory.
 func (o *options) watchPolicyDir(node *cluster.Node) feature.Feature {
-	if o.policyDir == "" {
-		return feature.Feature{}
-	}
 	w := &policyWatcher{opts: o, node: node}
 	return feature.Feature{Controllers: []control.Controller{control.OnNode("policy-directory", w.run)}, Notices: w.notices}
 }
@@ -96,7 +110,7 @@ func (w *policyWatcher) notices(v *state.View) (notices []api.Notice) {
 		for _, p := range *foreign {
 			notices = append(notices, api.Notice{
 				Severity: api.SeverityInfo, Node: v.NodeName(w.node.Host().ID),
-				Reason: state.Reason{ID: p.Rule, Message: filepath.Join(w.opts.policyDir, p.File) + ": " + p.Message},
+				Reason: state.Reason{ID: p.Rule, Message: filepath.Join(w.opts.policyDirectory(), p.File) + ": " + p.Message},
 			})
 		}
 	}
@@ -107,9 +121,14 @@ func (w *policyWatcher) run(ctx context.Context, _ control.State) error {
 	var seen, handled string
 	var retryAt time.Time
 	work := control.Periodic{Name: "policy-directory", Pause: policySettle}
+	watch := func() bool { return false }
+	if w.opts.policyDir == "" {
+		watch, work.Event = watchDirectory(ctx, w.opts.policyDirectory())
+	}
 	return work.Run(ctx, func(ctx context.Context, _ *state.View) (time.Duration, error) {
+		isWatched := watch()
 		src, err := w.opts.readPolicyDir()
-		w.foreign.Store(new(policy.Notices(os.DirFS(w.opts.policyDir))))
+		w.foreign.Store(new(policy.Notices(os.DirFS(w.opts.policyDirectory()))))
 		content := manifest.Hash(src) + fmt.Sprint(err)
 		isDue := content != handled || w.refusal.Load() != nil && time.Now().After(retryAt)
 		wait := policyPoll
@@ -124,9 +143,38 @@ func (w *policyWatcher) run(ctx context.Context, _ control.State) error {
 			handled = content
 			retryAt = time.Now().Add(policyRetry)
 		}
+		if isWatched && content == seen && w.refusal.Load() == nil {
+			wait = 0
+		}
 		seen = content
 		return wait, nil
 	})
+}
+
+// watchDirectory returns a function that creates and watches a directory, also after its removal, and the events.
+func watchDirectory(ctx context.Context, dir string) (watch func() bool, event func() <-chan struct{}) {
+	watcher, err := fsnotify.NewWatcher()
+	if err != nil {
+		return func() bool { return false }, nil
+	}
+	changed := make(chan struct{}, 1)
+	go func() {
+		defer watcher.Close()
+		for {
+			select {
+			case <-ctx.Done():
+				return
+			case <-watcher.Events:
+			case <-watcher.Errors: // events were lost
+			}
+			select {
+			case changed <- struct{}{}:
+			default:
+			}
+		}
+	}()
+	watch = func() bool { return os.MkdirAll(dir, 0o700) == nil && watcher.Add(dir) == nil }
+	return watch, func() <-chan struct{} { return changed }
 }
 
 func (w *policyWatcher) activate(ctx context.Context, src policy.Source) error {
@@ -134,8 +182,9 @@ func (w *policyWatcher) activate(ctx context.Context, src policy.Source) error {
 		return err
 	}
 	name := w.opts.savedPolicyFile()
-	data := manifest.Canonical(savedPolicy{w.opts.policyDir, src})
-	if old, _ := os.ReadFile(name); bytes.Equal(old, data) {
+	data := manifest.Canonical(savedPolicy{w.opts.policyDirectory(), src})
+	old, _ := os.ReadFile(name)
+	if isUnused := old == nil && w.opts.policyDir == "" && reflect.DeepEqual(src, policy.Source{}); isUnused || bytes.Equal(old, data) {
 		return nil
 	}
 	if err := replaceFile(name, data); err != nil {
@@ -154,7 +203,7 @@ func (w *policyWatcher) report(err error) {
 		Severity: api.SeverityError, Node: w.node.View().NodeName(w.node.Host().ID),
 		Reason: state.Reason{
 			ID:      catalog.PolicyBroken,
-			Message: "the policy in " + w.opts.policyDir + " is refused, so the last valid one stays in force: " + first,
+			Message: "the policy in " + w.opts.policyDirectory() + " is refused, so the last valid one stays in force: " + first,
 		},
 	})
 }

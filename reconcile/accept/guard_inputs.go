@@ -1,5 +1,18 @@
 package accept
 
+import (
+	"cmp"
+	"slices"
+
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
+	"github.com/gitopsd/gitopsd/reconcile/compat"
+	"github.com/gitopsd/gitopsd/reconcile/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
 // This file holds a stack whose services would start without an input that its deployed version did not lack.
 
 // inputAdvice says, for each kind of input, what would happen and how to supply it. Each text takes the list of names.
@@ -68,7 +81,9 @@ func (a *acceptance) hasLacked(name string, input manifest.MissingInput) bool {
 }
 
 // recordsInputs reports whether all nodes can read [state.Stack.Lacks].
-func (a *acceptance) recordsInputs() bool { return cmp.Or(a.in.Format, state.Format) >= state.InputsFormat }
+func (a *acceptance) recordsInputs() bool {
+	return cmp.Or(a.in.Format, state.Format) >= state.InputsFormat
+}
 
 // missingInputs lists what a rendered stack would start without.
 func (a *acceptance) missingInputs(next *manifest.Stack) (missing []manifest.MissingInput) {

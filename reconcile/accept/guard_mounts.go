@@ -86,4 +86,3 @@ func (a *acceptance) mayGetSecondReplica(old data.User, next *manifest.Service) 
 	}
 	return replicas <= 1
 }
-

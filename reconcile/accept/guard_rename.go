@@ -33,7 +33,7 @@ func (a *acceptance) checkRenames() []hold {
 // checkLeftVariables holds each removed stack whose new name lacks a variable that is stored for it, with that name.
 func (a *acceptance) checkLeftVariables() (holds []hold) {
 	const format = "stack %s appears to be renamed to %s, which lacks the stored %s: run `gitopsctl var import .` in " +
-		"the checkout, or keep the old name with `name: %[1]s`"
+		"the checkout or `gitopsctl var set --stack %[2]s NAME`, or keep the old name with `name: %[1]s`"
 	for _, name := range a.gone {
 		old, stored := &a.v.Stacks.Ref(name).Value, storedVariables(a.v, a.in.Source, name)
 		if old.Applied == nil || len(stored) == 0 {

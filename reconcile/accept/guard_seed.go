@@ -1,5 +1,14 @@
 package accept
 
+import (
+	"fmt"
+
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
+	"github.com/gitopsd/gitopsd/reconcile/data"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
 // checkRemovedSeeds holds each stack in which the files of Git would replace what a program has edited in a seed.
 func (a *acceptance) checkRemovedSeeds() []hold {
 	const format = "without its seed, a service would get the files of Git in place of %s: " +

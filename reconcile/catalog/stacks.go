@@ -58,8 +58,8 @@ const (
 	StackOwned             = "stack.owned"
 	StackPinned            = "stack.pinned"
 	StackRenamed           = "stack.renamed"
-	StackNotAdopted = "stack.not-adopted"
-	InputMissing = "input.missing"
+	StackNotAdopted        = "stack.not-adopted"
+	InputMissing           = "input.missing"
 	StackSuspended         = "stack.suspended"
 	StackTied              = "stack.tied"
 	StackUnlisted          = "stack.unlisted"
@@ -134,8 +134,8 @@ var stackRows = map[string]Row{
 	StackOrder:         {Alert: Usual, Fault: NoFault, EndedBy: ByItself, Class: ClassGate},
 	StackOwned:         {Alert: Usual, Fault: FaultChange, EndedBy: ByCommit},
 	StackPinned:        {Alert: Usual, Fault: NoFault, EndedBy: ByOperator},
-	StackNotAdopted: {Alert: Usual, Fault: NoFault, EndedBy: ByOperator},
-	InputMissing: {Alert: Usual, Fault: NoFault, EndedBy: ByApproval, Class: ClassHold},
+	StackNotAdopted:    {Alert: Usual, Fault: NoFault, EndedBy: ByOperator},
+	InputMissing:       {Alert: Usual, Fault: NoFault, EndedBy: ByApproval, Class: ClassHold},
 	StackRenamed:       {Alert: Usual, Fault: NoFault, EndedBy: ByApproval, Class: ClassHold},
 	StackSuspended:     {Alert: Usual, Fault: NoFault, EndedBy: ByOperator},
 	StackTied:          {Alert: Usual, Fault: FaultChange, EndedBy: ByCommit},

@@ -1,9 +1,18 @@
 package data
 
+import (
+	"cmp"
+	"slices"
+
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
 // SeedVersions returns the digests that a seed has had in the stored releases of its stack, newest first.
 func SeedVersions(v *state.View, stack, source string) (digests []string) {
 	s := lookup.Stack(v, stack)
-	for _, o := range append([]state.Outcome{*cmp.Or(s.Applied, &state.Outcome{})}, s.History...) {
+	for _, o := range append([]state.Outcome{{Release: cmp.Or(s.Applied, &state.Applied{}).Release}}, s.History...) {
 		release, _ := v.Rendered(o.Release)
 		for i := range release.Services {
 			if m := SeedOf(&release.Services[i], source); m != nil && !slices.Contains(digests, m.Digest) {

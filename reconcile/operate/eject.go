@@ -1,5 +1,15 @@
 package operate
 
+import (
+	"slices"
+
+	"github.com/gitopsd/gitopsd/reconcile/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/change"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
 // This file keeps tasks away from the data that Docker has taken over.
 
 // Ejection returns the hold of a stack that Docker takes over. It locks the copied data, and names the programs that

@@ -79,7 +79,7 @@ type StackStatus struct {
 	Removing  bool               `json:"removing,omitempty"`
 	// AwaitsAdoption is set while its project still runs in Docker, and Ejected once Docker has taken it over.
 	AwaitsAdoption bool `json:"awaitsAdoption,omitempty"`
-	Ejected bool `json:"ejected,omitempty"`
+	Ejected        bool `json:"ejected,omitempty"`
 	// Undecided is set between the acceptance of a change and the first decision about it.
 	Undecided bool `json:"undecided,omitempty"`
 	// Node is the name of the node for which the stack is listed.

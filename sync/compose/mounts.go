@@ -317,6 +317,11 @@ func (c *converter) bind(in types.ServiceConfig, v types.ServiceVolumeConfig, m 
 	case got.OnlyPlaceholders:
 		out, ok = c.data(in, m, fromStack, false, pos)
 	}
+	if out.Seed {
+		if bound, isListed := c.onHost(m, out.Source); isListed {
+			return bound, true
+		}
+	}
 	if former != out {
 		c.former = append(c.former, manifest.FormerMount{Container: in.Name, Mount: former})
 	}

@@ -28,7 +28,7 @@ type scanner struct {
 
 	homes map[string]string // data path of each mount source with ~ or outside the repository, by its expansion in compose-go
 	hosts map[string]bool   // absolute mount sources, as they are written
-	dirs map[string]bool // repository paths that a mount marks as a directory, by a trailing slash
+	dirs  map[string]bool   // repository paths that a mount marks as a directory, by a trailing slash
 	ports int               // published by all services, including inherited ones
 	full  bool              // the limit of files was reported
 }

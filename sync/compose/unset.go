@@ -9,6 +9,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/sync/internal/checkout"
 	"github.com/gitopsd/gitopsd/sync/internal/envfile"
+	"github.com/gitopsd/gitopsd/sync/internal/extension"
 	"github.com/gitopsd/gitopsd/sync/internal/settings"
 	"github.com/gitopsd/gitopsd/sync/internal/variables"
 	"github.com/gitopsd/gitopsd/sync/internal/yamlfile"

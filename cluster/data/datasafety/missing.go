@@ -58,7 +58,8 @@ func missingNotice(v *state.View, now stackplan.Now, vol state.Volume, problem s
 	n.Action = "mount its disk" + waysBack(v, now, vol, "") + ", or run `gitopsctl volume accept " +
 		manifest.ShellWord(workflow.Key(vol)) + "` to continue with what is there, even an older copy or nothing"
 	if vol.Kind == manifest.MountBind {
-		n.Action = "mount its disk, or commit its new path" + waysBack(v, now, vol, "") +
+		n.Action = "mount its disk, or commit its new path, or after a `git mv` run `gitopsctl var import .` in the checkout" +
+			waysBack(v, now, vol, "") +
 			", or run `gitopsctl volume accept " + manifest.ShellWord(workflow.Key(vol)) + "` to start with an empty directory"
 	}
 	if e, _ := volumeid.Get(v, vol); e.Value.IsCopiedInUse() {

@@ -1,5 +1,22 @@
 package disklook
 
+import (
+	"cmp"
+	"context"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/cluster/control/feature"
+	"github.com/gitopsd/gitopsd/cluster/disk/hostpath"
+	"github.com/gitopsd/gitopsd/cluster/store/blob"
+	"github.com/gitopsd/gitopsd/reconcile/data"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
 // inspectSeed looks for a committed file whose copy in a seed matches neither the next version nor an earlier one.
 func inspectSeed(ctx context.Context, host feature.Host, vol state.Volume, next string) data.MountFinding {
 	v, source := host.View(), strings.TrimPrefix(vol.Name, vol.Stack+"/")

@@ -47,6 +47,7 @@ type Config struct {
 	Images     runtime.Images
 	PeerImages runtime.Peers  // nil on a standalone node
 	Policy     *policy.Engine // applies while there is no policy source
+	OwnPolicy  bool           // Policy is that of --policy, and not of the default directory
 	Harden     policy.Defaults
 	Initial    []Source // sources that the first leader adds
 	Now        func() time.Time

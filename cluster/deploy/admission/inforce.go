@@ -119,7 +119,7 @@ func (rv *Reviewer) Notices(v *state.View) []api.Notice {
 	}
 	inForce, isPublished := policyFiles.Get(v, "")
 	isSettled := now.Sub(time.Unix(rv.localSince.Load(), 0)) > publishTime
-	if local := rv.LocalPolicy(); isPublished && isSettled && local != nil && local.Files() != "" && local.Files() != inForce.Value {
+	if local := rv.LocalPolicy(); isPublished && isSettled && local != nil && local.Files() != inForce.Value && rv.needsOwnFiles(v) {
 		node := v.NodeName(rv.cfg.ID)
 		notices = append(notices, api.Notice{
 			Node: node, Action: "give every server the same files, or use `gitopsctl source add --policy`",
@@ -129,6 +129,16 @@ func (rv *Reviewer) Notices(v *state.View) []api.Notice {
 		})
 	}
 	return notices
+}
+
+// needsOwnFiles reports whether the policy directory of this node is meant to be in force, or would be if it led.
+func (rv *Reviewer) needsOwnFiles(v *state.View) bool {
+	hasFiles := rv.LocalPolicy().Files() != ""
+	if _, hasSource := PolicySource(v); hasSource {
+		return hasFiles && rv.cfg.OwnPolicy
+	}
+	node, _ := v.Nodes.Get(rv.cfg.ID)
+	return hasFiles || node.Value.Role == state.RoleServer
 }
 
 // exemptedRule names the rule whose exemption ends with a stack's verdict. It reads the stored findings, because only

@@ -18,6 +18,8 @@ type Commands struct {
 	Pipeline func(control.Leader) *admission.Pipeline
 	// OwnPolicy reports that the node has custom rules, which rules out adding a policy source.
 	OwnPolicy bool
+	// PolicyDir has the policy that applies without a policy source.
+	PolicyDir string
 }
 
 // Feature returns the commands, the checks of the gate, and the reports on polls and policy.
@@ -45,8 +47,10 @@ func (c *Commands) Feature() feature.Feature {
 
 			feature.On(api.RecordRefusal, recordRefusal),
 		},
-		Checks:  append(c.laterStarts(), c.refreshWritesFor),
-		Routes:  []api.Route{api.GetPolicy.Handle(c.describePolicy), api.ListPolls.Handle(c.listPolls)},
+		Checks: append(c.laterStarts(), c.refreshWritesFor),
+		Routes: []api.Route{
+			api.GetPolicy.Handle(c.describePolicy), api.CheckHostPaths.Handle(c.checkHostPaths), api.ListPolls.Handle(c.listPolls),
+		},
 		Notices: c.Reviewer.Notices,
 		Metrics: c.Reviewer.Metrics,
 	}

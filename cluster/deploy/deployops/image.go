@@ -3,6 +3,7 @@ package deployops
 import (
 	"context"
 	"slices"
+	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
@@ -77,7 +78,8 @@ func (c *Commands) refreshImages(ctx context.Context, r feature.Request) (api.Re
 	if err != nil {
 		return api.Result{}, err
 	}
-	if imported := c.Reviewer.FindImported(ctx, refs); len(imported) > 0 {
+	imported := c.Reviewer.FindImported(ctx, refs)
+	if len(imported) > 0 {
 		note += "; no registry was asked for the imported " + state.ListSome(imported) + ": set pull_policy: always to follow a tag"
 	}
 	req := images.Request{Stack: r.Stack, Images: refs, IsCanary: r.Canary}
@@ -92,6 +94,9 @@ func (c *Commands) refreshImages(ctx context.Context, r feature.Request) (api.Re
 			return api.Result{}, api.Conflictf("%v", err)
 		}
 		if len(result.Changes) == 0 {
+			if len(imported) > 0 {
+				result.Message = strings.Replace(result.Message, "all images are up to date", "no image has changed", 1)
+			}
 			return api.Result{Index: v.Index, Message: result.Message + note}, nil
 		}
 		res, err := r.CommitItems(ctx, st.Value.Outcome.Revision, result.Message+note, result.Changes)

@@ -257,7 +257,7 @@ func (c *Commands) addSource(ctx context.Context, r feature.Request) (api.Result
 		return api.Result{}, err
 	}
 	src.Omitted = omitted
-	message := "source " + src.Name + " added" + warning + c.describeForgeLoss(src)
+	message := "source " + src.Name + " added" + warning + c.describeForgeLoss(src) + c.describeReplacedPolicy(src.Source)
 	err = r.Leader.Do(ctx, func() error { return c.putSource(ctx, src, r) })
 	if err != nil {
 		return api.Result{}, err

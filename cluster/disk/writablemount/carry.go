@@ -1,5 +1,17 @@
 package writablemount
 
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/gitopsd/gitopsd/cluster/disk/filetree"
+	"github.com/gitopsd/gitopsd/cluster/disk/volume"
+	"github.com/gitopsd/gitopsd/cluster/internal/durable"
+)
+
 // This file gives a copy the files that Git does not have, from an adopted checkout or a former seed.
 
 func (c *workCopy) carriedTree() string { return filepath.Join(filepath.Dir(c.dir), volume.CarriedDir) }

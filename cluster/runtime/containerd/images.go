@@ -40,7 +40,7 @@ type imageFacts struct {
 	key    imageKey
 	record string // name in containerd: repository@digest
 	chain  string // snapshot of all layers
-	id string // digest of the configuration
+	id     string // digest of the configuration
 	config runtime.ImageConfig
 
 	users *userFiles // nil until the first container needs it

@@ -323,7 +323,7 @@ func TestUpgradeAddsNoTypes(t *testing.T) {
 		_, err := w.service.Supply(t.Context(), w, "shop", []manifest.StoreRead{read}, true)
 		w.must(err)
 		w.rotate()
-		listing, _ := listings.Get(w.View(), vault.StoreValuesName("shop", read))
+		listing, _ := state.VariableListings.Get(w.View(), vault.StoreValuesName("shop", read))
 		return listing.Value.Variables[0].JSON
 	}
 	before := isTyped("db/flags")

@@ -20,7 +20,7 @@ func pendingNotice(v *state.View, key string, r reference) (api.Notice, bool) {
 		return api.Notice{}, false
 	}
 	// The listing is written only when the values change.
-	if listing, _ := listings.Get(v, key); !listing.At.After(runningSince(st)) {
+	if listing, _ := state.VariableListings.Get(v, key); !listing.At.After(runningSince(st)) {
 		return api.Notice{}, false
 	}
 	why := holdOf(v, st)

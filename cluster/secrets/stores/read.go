@@ -111,8 +111,8 @@ func (s *service) forget(ctx context.Context, leader control.State, key, store s
 
 func deleteValues(v *state.View, key string) state.Item {
 	changes := deleteSecret(v, key)
-	if listing, ok := listings.Get(v, key); ok {
-		changes = append(changes, listings.Delete(key, listing.Version))
+	if listing, ok := state.VariableListings.Get(v, key); ok {
+		changes = append(changes, state.VariableListings.Delete(key, listing.Version))
 	}
 	return changes
 }
@@ -123,7 +123,7 @@ func checkKeys(v *state.View, key, store string, next manifest.VariableSet, drop
 	for _, variable := range next.Variables {
 		kept[variable.Name] = true
 	}
-	listing, _ := listings.Get(v, key)
+	listing, _ := state.VariableListings.Get(v, key)
 	var gone []string
 	for _, variable := range listing.Value.Variables {
 		if !kept[variable.Name] && !slices.Contains(drop, variable.Name) {
@@ -230,7 +230,7 @@ func (s *service) fetch(
 	for i := range listing.Variables {
 		listing.Variables[i].Value = ""
 	}
-	changes, leaseKey := state.Item{state.Set(key, sealed), listings.Set(key, listing)}, ""
+	changes, leaseKey := state.Item{state.Set(key, sealed), state.VariableListings.Set(key, listing)}, ""
 	if got.LeaseID != "" {
 		leaseKey = manifest.Hash([]string{r.Store, got.LeaseID})[:32]
 		if sealed, err = s.Secrets.SealLease(leasePrefix+leaseKey, r.leasedPath(), set); err != nil {

@@ -28,17 +28,16 @@ import (
 )
 
 const (
-	definitions state.Records[definition]           = "store"
-	tokenErrors state.Records[string]               = "store-token" // by store
-	references  state.Records[reference]            = "store-read"  // by the name of the secret with the values
-	leases      state.Records[lease]                = "store-lease"
-	listings    state.Records[manifest.VariableSet] = "variables" // see package values
+	definitions state.Records[definition] = "store"
+	tokenErrors state.Records[string]     = "store-token" // by store
+	references  state.Records[reference]  = "store-read"  // by the name of the secret with the values
+	leases      state.Records[lease]      = "store-lease"
 
 	credentialsPrefix = ".stores/credentials/"
 	leasePrefix       = ".stores/lease/" // the values of each lease
 )
 
-func init() { state.Declare(definitions, tokenErrors, references, leases, listings) }
+func init() { state.Declare(definitions, tokenErrors, references, leases) }
 
 type definition struct {
 	api.StoreSettings

@@ -20,12 +20,12 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
+	"github.com/gitopsd/gitopsd/cluster/control/peer"
 	"github.com/gitopsd/gitopsd/cluster/control/vault"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/team"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
-
 
 // maxNamed bounds the variable names in an audit event.
 const maxNamed = 10
@@ -51,8 +51,10 @@ func New(host feature.Host, cluster string) feature.Feature {
 			feature.On(api.ResetGenerated, s.resetGenerated),
 		},
 		Controllers: []control.Controller{control.OnLeader("generated values", s.runEditCollector)},
-		Routes:      []api.Route{api.ListValues.Handle(s.list), api.ListGenerated.Handle(s.listGenerated)},
-		Notices:     (&certificateWatch{host: host}).notices,
+		Routes: []api.Route{
+			api.ListValues.Handle(s.list), api.CompareVariables.Handle(s.compare), api.ListGenerated.Handle(s.listGenerated),
+		},
+		Notices: (&certificateWatch{host: host}).notices,
 	}
 }
 
@@ -120,6 +122,27 @@ func (s store) set(ctx context.Context, r feature.Request, set manifest.Variable
 	}
 	note := s.keepNeededPlain(ctx, e) + s.noteAbsentFiles(ctx, e)
 	return s.save(ctx, r, e, "set "+e.describe(names)+note)
+}
+
+// compare asks the leader, because a worker may lack the key.
+func (s store) compare(ctx context.Context, _ api.Reader, set manifest.VariableSet) (map[string]bool, error) {
+	local := func(_ context.Context, set manifest.VariableSet) (map[string]bool, error) {
+		e, err := s.open(set.VariableScope)
+		if err != nil {
+			return nil, err
+		}
+		isEqual := map[string]bool{}
+		for name := range e.variables {
+			isEqual[name] = false
+		}
+		for _, v := range set.Variables {
+			if stored, exists := e.variables[v.Name]; exists {
+				isEqual[v.Name] = stored.Value == v.Value
+			}
+		}
+		return isEqual, nil
+	}
+	return peer.Call(ctx, s.Peers.Leader(ctx, s.Fresh), api.CompareVariables.Call, set, local)
 }
 
 func (s store) remove(ctx context.Context, r feature.Request, removal api.VariableRemoval) (api.Result, error) {

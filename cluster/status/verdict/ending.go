@@ -119,7 +119,9 @@ func (f *facts) isRejectedInDocker() bool {
 }
 
 // endInDocker ends as a stopped stack does: nothing is left to do until it is started.
-func (f *facts) endInDocker(p *Progress) { p.End, p.Reason, p.Label = EndDeployed, AwaitedAdoptions([]string{f.Name}), LabelInDocker }
+func (f *facts) endInDocker(p *Progress) {
+	p.End, p.Reason, p.Label = EndDeployed, AwaitedAdoptions([]string{f.Name}), LabelInDocker
+}
 
 func (f *facts) wentBack() bool { return deployment.WentBack(f.Stack) }
 

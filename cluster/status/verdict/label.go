@@ -16,7 +16,7 @@ const (
 	LabelPartlyRolledBack  = "Partly rolled back"
 	LabelAwaitingPromotion = "Awaiting promotion"
 	LabelCanaryFailing     = "Canary failing"
-	LabelInDocker = "In Docker"
+	LabelInDocker          = "In Docker"
 	LabelAwaitingImage     = "Waiting for image"
 )
 

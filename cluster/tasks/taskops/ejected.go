@@ -5,6 +5,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
+	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
 func startUnlessEjected(ctx context.Context, r feature.Request, payload struct{}) (api.Result, error) {

@@ -13,7 +13,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -31,6 +30,7 @@ type Options struct {
 	Source     string // defaults to the source that has the stack
 	DockerHost string
 	Force      bool // accept differences between the projects and the commit
+	Copy       bool // copy relative data paths, instead of using them in place
 
 	Client  *api.Client
 	Actor   string
@@ -57,6 +57,7 @@ type move struct {
 	project *project
 	local   compose.StackSurvey
 	values  []manifest.VariableSet // to store
+	ignored []string               // see [project.ignored]
 	preview Preview
 	layout  api.Layout
 	plan    *plan
@@ -81,8 +82,7 @@ func New(ctx context.Context, o Options) (*Adoption, error) {
 	if err := a.loadLayout(ctx, probe); err != nil {
 		return nil, err
 	}
-	boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
-	if err != nil || strings.TrimSpace(string(boot)) != probe.layout.Boot {
+	if !probe.layout.IsThisMachine() {
 		return nil, errors.New("the daemon runs on another machine; run this command on the node that runs the project")
 	}
 	a.node, a.dataRoot = probe.layout.Node, probe.layout.DataRoot
@@ -106,7 +106,7 @@ func (a *Adoption) loadProjects() (err error) {
 		if m.project, err = a.host.project(m.name, a.projects()); err != nil {
 			return err
 		}
-		m.project.values = m.values
+		m.project.values, m.project.ignored = m.values, m.ignored
 	}
 	return nil
 }

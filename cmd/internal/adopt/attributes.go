@@ -46,7 +46,7 @@ func (p *plan) copyAttributes(from, to string) error {
 		copied := to + name[len(from):]
 		switch {
 		case err != nil:
-		case entry.IsDir() && p.isSeparate(from, name):
+		case entry.IsDir() && p.project.isSeparate(from, name):
 			return fs.SkipDir
 		case entry.IsDir():
 			err = os.MkdirAll(copied, 0o700)
@@ -63,8 +63,8 @@ func (p *plan) copyAttributes(from, to string) error {
 }
 
 // isSeparate reports whether a path below a mounted directory is no part of what the stack takes over with that mount.
-func (p *plan) isSeparate(source, name string) bool {
+func (p *project) isSeparate(source, name string) bool {
 	base := filepath.Base(name)
 	return name != source &&
-		(base == ".git" || base == asideDir || base == valuesDir || p.project.mounts(name) || manifest.IsCachePath(name[len(source):]))
+		(base == ".git" || base == asideDir || base == valuesDir || p.mounts(name) || manifest.IsCachePath(name[len(source):]))
 }

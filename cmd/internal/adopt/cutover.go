@@ -118,7 +118,7 @@ func (a *Adoption) stopAndCopy(ctx context.Context, j *journal) error {
 		}
 	}
 	for _, m := range a.moves {
-		if err := errors.Join(m.plan.markOwnVolumes(), m.plan.saveAttributes()); err != nil {
+		if err := errors.Join(m.plan.markOwnVolumes(), m.plan.saveAttributes(), a.carryIgnored(ctx, m)); err != nil {
 			return err
 		}
 	}
@@ -156,9 +156,6 @@ func (p *plan) markOwnVolumes() error {
 func (a *Adoption) start(ctx context.Context) error {
 	for _, m := range a.moves {
 		a.Logf("starting stack %s", m.stack)
-		for _, h := range m.plan.hostnames {
-			a.Logf("%s keeps its host name %s, unless the file sets one", state.ServiceKey(m.stack, h.Service), h.Name)
-		}
 		data := api.AdoptedData{Volumes: m.plan.volumes, Hostnames: m.plan.hostnames}
 		op := api.Adopt.With(api.Operation{Stack: m.stack, Node: a.node}, data)
 		if err := a.operate(context.WithoutCancel(ctx), op); err != nil { // an undo must not overtake it

@@ -165,6 +165,7 @@ type project struct {
 	volumes    map[string]dockerVolume
 	images     map[string]dockerImage
 	values     []manifest.VariableSet
+	ignored    []string // the real paths that Git ignores in its work tree
 }
 
 // inspectAll inspects the objects that `docker KIND ls` lists.

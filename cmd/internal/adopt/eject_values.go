@@ -69,7 +69,7 @@ type valuePlanner struct {
 	claimed map[string]string    // the hash of each env file's variables, which stacks may share
 
 	serviceKeys map[string][]string // the lines of the override file, by service
-	fileLines map[string]string // its lines that give configs and secrets a file, by section
+	fileLines   map[string]string   // its lines that give configs and secrets a file, by section
 }
 
 func planValues(l *leaving, c checkout, stored *api.DepartingValues, claimed map[string]string) valuePlan {
@@ -86,7 +86,7 @@ func planValues(l *leaving, c checkout, stored *api.DepartingValues, claimed map
 	for _, s := range l.inputs.Stack.Services {
 		for _, c := range s.Containers {
 			p.planSecrets(c, variables, planned)
-			isLasting := !s.Job() && s.Restart.Condition != manifest.RestartNever && !c.Init && !slices.Contains(l.Finished, s.Name)
+			isLasting := !s.Job() && s.Restart.Condition != manifest.RestartNever && !c.InitContainer && !slices.Contains(l.Finished, s.Name)
 			if isLasting && slices.Contains(l.inputs.NoRestart, c.Name) {
 				p.serviceKeys[c.Name] = append(p.serviceKeys[c.Name], "restart: unless-stopped")
 			}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cmd/internal/await"
+	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
 // This file has the steps that an undo and an ejection share.

@@ -23,7 +23,7 @@ type dockerImage struct {
 	Config      config
 	RepoDigests []string
 	RootFS      struct{ Layers []string }
-	Identity struct{ Build []any } // in the containerd store, a built image has a digest too
+	Identity    struct{ Build []any } // in the containerd store, a built image has a digest too
 
 	isIncomplete bool // Docker cannot export it
 	lacksConfig  bool // neither Docker nor a registry has described it

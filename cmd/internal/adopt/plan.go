@@ -140,7 +140,7 @@ func (p *plan) addMount(c container, m mount, target api.ContainerLayout) error 
 	source := cmp.Or(p.project.volumes[m.Name].Mountpoint, m.Source)
 	if m.RW && to.ReadOnly {
 		p.differ("service %s can write to %s under Docker, but would get it read-only; add :ro if it only reads, "+
-			"or list the path under `seed` in gitops.yaml", c.service(), m.Destination)
+			"or mount a volume where it writes", c.service(), m.Destination)
 	}
 	if to.Checkout != "" {
 		p.checkouts[to.Checkout] = resolve(source)
@@ -151,7 +151,7 @@ func (p *plan) addMount(c container, m mount, target api.ContainerLayout) error 
 	case to.Secret != "":
 		p.secrets[to.Secret] = source
 	case to.Committed != "":
-		return p.compareWithCommit(source, to.Committed)
+		return p.compareWithCommit(source, to)
 	case to.Path == "" && p.project.volumes[m.Name].isDirectory():
 		p.differ("the commit mounts other storage in place of volume %s, so its data would not be copied", m.Name)
 	case to.Path == "" || isSameFile(source, to.Path):
@@ -282,29 +282,38 @@ func (p *plan) checkSharedWith(other *plan) {
 }
 
 // compareWithCommit reports the first file of a mounted directory that the stack would not get.
-func (p *plan) compareWithCommit(source, committed string) error {
+func (p *plan) compareWithCommit(source string, to api.MountLayout) error {
 	source, err := filepath.EvalSymlinks(source)
 	if err != nil {
 		return err
 	}
+	committed, ignored := to.Committed, p.project.ignoredIn(source)
 	p.checkDeletedFiles(source, committed)
 	return filepath.WalkDir(source, func(name string, entry fs.DirEntry, err error) error {
 		if err != nil {
 			return err
 		}
-		isSeparate := p.isSeparate(source, name)
+		isSeparate := p.project.isSeparate(source, name)
 		if isSeparate && entry.IsDir() {
 			return fs.SkipDir
 		}
 		if isSeparate || !entry.Type().IsRegular() || hasSameContent(name, committed+name[len(source):]) {
 			return nil
 		}
-		advice := "commit it, or list"
-		if isBinary(name) { // a commit would take the place of a live database
-			advice = "if the program writes it, list"
+		_, absent := os.Lstat(committed + name[len(source):])
+		isIgnored := absent != nil && slices.ContainsFunc(ignored, func(rel string) bool { return data.IsWithin(name, filepath.Join(source, rel)) })
+		advice := "commit it, or list it in .gitignore"
+		switch {
+		case isIgnored && to.Checkout != "" && p.layout.CarriesFiles:
+			return nil
+		case isIgnored:
+			advice = "only a writable mount keeps ignored files, so remove :ro, or mount the file on its own"
+		case absent == nil && isBinary(name): // a commit would take the place of a live database
+			advice = "if the program writes it, run `git rm --cached` for it, and list it in .gitignore"
+		case absent == nil:
+			advice = "commit it"
 		}
-		p.differ("%s is not in the commit, or differs from it; %s the mount's path under "+
-			"`seed` in the stack's entry in gitops.yaml", name, advice)
+		p.differ("%s is not in the commit, or differs from it; %s", name, advice)
 		return fs.SkipAll
 	})
 }

@@ -7,10 +7,12 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cmd/internal/await"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -177,6 +179,17 @@ func (a *Adoption) awaitAccepted(ctx context.Context, m *move) (st status.StackS
 		if s.Name == "" && time.Since(began) < acceptTime {
 			return "it has not been accepted", nil
 		}
+		if a.suppliesInputs(s) {
+			approval := api.Operation{Kind: api.OpApprove, Stack: m.stack, Revision: s.ChangedAt}
+			if err := a.operate(ctx, approval); api.KindOf(err) != api.Conflict { // otherwise the status was old
+				return explain(s), err
+			}
+			return explain(s), nil
+		}
+		if i := slices.IndexFunc(s.Problems, isDenial); i >= 0 && s.Sync == status.Blocked {
+			return "", fmt.Errorf("stack %s cannot be deployed: %s\nTo allow that, run `gitopsctl policy exempt %[1]s --reason TEXT`",
+				m.stack, s.Problems[i])
+		}
 		if s.Name == "" || s.Sync == status.Blocked || s.Sync == status.Failed {
 			return "", fmt.Errorf("stack %s cannot be deployed: %s", m.stack, explain(s))
 		}
@@ -186,6 +199,18 @@ func (a *Adoption) awaitAccepted(ctx context.Context, m *move) (st status.StackS
 		return explain(s), nil
 	})
 	return st, err
+}
+
+func isDenial(p manifest.Problem) bool {
+	return p.Severity == manifest.Error && strings.Contains(p.Rule, "/")
+}
+
+// suppliesInputs reports whether a stack waits only for files that the cutover copies, or for what --force accepts.
+func (a *Adoption) suppliesInputs(s status.StackStatus) bool {
+	isInput := func(r state.Reason) bool { return r.ID == catalog.InputMissing || r.ID == catalog.DataSourceMissing }
+	isOther := func(r state.Reason) bool { return r.ID != api.ReasonStopped && !isInput(r) }
+	lacksValue := slices.ContainsFunc(s.Problems, func(p manifest.Problem) bool { return p.Rule == "variable-unset" })
+	return slices.ContainsFunc(s.Reasons, isInput) && !slices.ContainsFunc(s.Reasons, isOther) && (a.Force || !lacksValue)
 }
 
 func (a *Adoption) checkDependencies(ctx context.Context) error {

@@ -4,13 +4,10 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"path/filepath"
 	"slices"
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/disk/volume"
-	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/compose"
@@ -57,6 +54,10 @@ type Data struct {
 	Action      string `json:"action,omitempty"`
 	Bytes       int64  `json:"bytes,omitempty"` // of a copy
 	Destination string `json:"destination,omitempty"`
+	// Reason says why a relative path is copied, and not used in place.
+	Reason string `json:"reason,omitempty"`
+	// Ignored names the files of a mount from Git that are copied, because Git ignores them.
+	Ignored []string `json:"ignored,omitempty"`
 }
 
 // Preview inspects the projects and their sources, and changes nothing. It also returns the running
@@ -89,10 +90,13 @@ func (a *Adoption) Preview(ctx context.Context) (previews []Preview, skipped []s
 		if m.local, err = a.Survey(ctx, m.stack, m.project.dir, m.project.files); err != nil {
 			return nil, nil, fmt.Errorf("read the files of project %s: %w", m.name, err)
 		}
+		if err := m.findIgnored(ctx); err != nil {
+			return nil, nil, err
+		}
 	}
 	a.describeNetworks(readFilterRules(ctx))
 	for _, m := range a.moves {
-		if err := a.describe(m); err != nil {
+		if err := a.describe(ctx, m); err != nil {
 			return nil, nil, err
 		}
 		a.describeRisks(ctx, m)
@@ -101,14 +105,14 @@ func (a *Adoption) Preview(ctx context.Context) (previews []Preview, skipped []s
 	return previews, skipped, nil
 }
 
-func (a *Adoption) describe(m *move) error {
+func (a *Adoption) describe(ctx context.Context, m *move) error {
 	p, images := &m.preview, map[string]bool{}
 	p.Project, p.Stack, p.Source, p.CutOff = m.name, m.stack, m.source, a.host.cutOff(m.project)
 	for _, c := range m.project.containers {
 		p.Containers, images[c.Config.Image] = append(p.Containers, c.name()), true
 	}
 	p.Images = state.Keys(images)
-	hostPaths := a.describeData(m)
+	hostPaths := a.describeData(ctx, m)
 	m.values = slices.Clone(m.local.Local)
 	for name, entries := range map[string][]string{
 		compose.HostPathsVariable: hostPaths, compose.SubnetsVariable: a.externalSubnets(m),
@@ -116,7 +120,8 @@ func (a *Adoption) describe(m *move) error {
 		if i := slices.IndexFunc(entries, func(e string) bool { return strings.Contains(e, ",") }); i >= 0 {
 			return fmt.Errorf("project %s: cannot store %q, which has a comma; use an absolute path", m.name, entries[i])
 		}
-		if len(entries) > 0 {
+		endsEarlierUse := name == compose.HostPathsVariable && a.Copy // of an adoption that was undone
+		if len(entries) > 0 || endsEarlierUse {
 			variable := manifest.Variable{Name: name, Value: strings.Join(entries, ","), Plain: true}
 			m.values = append(m.values, manifest.VariableSet{Variables: []manifest.Variable{variable}})
 		}
@@ -159,106 +164,6 @@ func (a *Adoption) describeNetworks(rules string) {
 		if len(m.preview.Ports) > 0 {
 			m.preview.StaleRules = stale
 		}
-	}
-}
-
-// declaredMount returns a mount as the project's own files declare it.
-func (m *move) declaredMount(c container, at mount) (manifest.Mount, bool) {
-	for _, s := range cmp.Or(m.local.Stack, &manifest.Stack{}).Services {
-		for _, declared := range s.Containers {
-			isTarget := func(d manifest.Mount) bool { return d.Target == filepath.Clean(at.Destination) }
-			if i := slices.IndexFunc(declared.Mounts, isTarget); i >= 0 && declared.Name == c.service() {
-				return declared.Mounts[i], true
-			}
-		}
-	}
-	return manifest.Mount{}, false
-}
-
-// describeData lists the project's data, and returns the entries of [compose.HostPathsVariable].
-func (a *Adoption) describeData(m *move) (hostPaths []string) {
-	found, inPlace := map[string]Data{}, a.pathsInPlace(m)
-	for _, c := range m.project.containers {
-		for _, at := range c.Mounts {
-			if at.Source == "" || at.isDockerSocket() {
-				continue
-			}
-			declared, _ := m.declaredMount(c, at)
-			data := m.describeMount(c, at, declared)
-			if declared.Kind == manifest.MountData && slices.ContainsFunc(inPlace, at.overlaps) {
-				data.Action, data.Destination = InPlace, ""
-				hostPaths = append(hostPaths, writtenPath(declared.Source, m.project.dir, at.Source)+"="+at.Source)
-			}
-			found[data.Name] = data
-		}
-	}
-	for _, name := range state.Keys(found) {
-		data := found[name]
-		if data.Action == Copy || (data.Action == "" && data.Kind != "external") {
-			data.Bytes = diskUsage(resolve(cmp.Or(m.project.volumes[name].Mountpoint, name)))
-		}
-		m.preview.Data = append(m.preview.Data, data)
-	}
-	slices.Sort(hostPaths)
-	return slices.Compact(hostPaths)
-}
-
-// writtenPath returns a data path as a Compose file has it, if that is known.
-func writtenPath(rendered, dir, source string) string {
-	if relative, err := filepath.Rel(dir, source); err == nil && strings.ReplaceAll(relative, "..", "up") == rendered {
-		return relative
-	}
-	return rendered
-}
-
-func (m *move) describeMount(c container, at mount, declared manifest.Mount) Data {
-	copied := Data{Name: cmp.Or(at.Name, at.Source), Kind: "external"}
-	if m.project.volumes[at.Name].isDirectory() {
-		copied.Kind = "volume"
-	} else if data.IsWithin(at.Source, m.project.dir) {
-		copied.Kind = "path"
-	}
-	switch {
-	case copied.Kind == "volume" && (anonymousName.MatchString(at.Name) || declared.Kind == manifest.MountAnonymous):
-		copied.Action = Copy
-		copied.Destination = anonymousVolume(m.layout.DataRoot, m.stack, c, at, c.service()).Path
-	case declared.Kind == manifest.MountBind || (at.Type == "volume" && copied.Kind != "volume"):
-		copied.Action = InPlace
-	case declared.Kind == manifest.MountContent && !declared.Seed:
-		copied.Action = FromGit
-	case declared.Kind != "":
-		record := state.Volume{Name: data.VolumeName(m.stack, "", 0, declared), Kind: declared.Kind, Stack: m.stack}
-		copied.Action, copied.Destination = Copy, volume.Dir(m.layout.DataRoot, m.local.Stack.DataRoot, record)
-	}
-	return copied
-}
-
-// pathsInPlace returns the host paths that must not be copied: those that another project or stack
-// mounts, those on another disk, and the project's paths that overlap one of them.
-func (a *Adoption) pathsInPlace(m *move) []string {
-	paths := slices.Clone(m.layout.HostPaths)
-	var relative []mount
-	for _, c := range a.host.containers {
-		for _, at := range c.Mounts {
-			declared, _ := m.declaredMount(c, at)
-			switch {
-			case at.Type != "bind":
-			case c.label("project") != m.name || declared.Kind == manifest.MountBind:
-				paths = append(paths, at.Source)
-			case declared.Kind != manifest.MountData:
-			case !isSameDevice(at.Source, m.project.dir):
-				paths = append(paths, at.Source)
-			default:
-				relative = append(relative, at)
-			}
-		}
-	}
-	for {
-		i := slices.IndexFunc(relative, func(at mount) bool { return slices.ContainsFunc(paths, at.overlaps) })
-		if i < 0 {
-			return paths
-		}
-		paths, relative = append(paths, relative[i].Source), slices.Delete(relative, i, i+1)
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 	"github.com/gitopsd/gitopsd/sync/plain"
 )
 
@@ -152,6 +153,12 @@ func (a *Adoption) describeRisks(ctx context.Context, m *move) {
 			p.Leftovers = append(p.Leftovers, l)
 		}
 		p.Risks = append(p.Risks, c.healthRisk(), l.risk())
+	}
+	for _, input := range m.local.Lacks {
+		if input.Kind == manifest.InputBuildEnv {
+			p.Risks = append(p.Risks, "a build would lack "+input.Name+", whose values are stored outside Git; "+
+				"pass them under build.args or build.secrets, and list the file in .dockerignore")
+		}
 	}
 	p.Risks = slices.DeleteFunc(p.Risks, func(risk string) bool { return risk == "" })
 }

@@ -100,7 +100,7 @@ type hashedFile struct {
 	entry       manifest.ListingEntry // without a path
 	object      string                // its hash in the commit; empty in a work tree
 	isEncrypted bool
-	isGitCrypt bool
+	isGitCrypt  bool
 }
 
 // ReuseDigests spares a new fork from reading the files that are unchanged since an earlier rendering. It returns the

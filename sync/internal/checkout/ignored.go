@@ -7,8 +7,6 @@ import (
 	"path"
 	"slices"
 	"strings"
-
-	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // isIgnored reports whether Git ignores a path of the work tree, and records it if it exists.

@@ -8,10 +8,12 @@ package stackvalues
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"io/fs"
 	"maps"
 	"path"
 	"path/filepath"
+	"slices"
 
 	"github.com/gitopsd/gitopsd/sync/internal/diag"
 	"github.com/gitopsd/gitopsd/sync/internal/envfile"
@@ -38,9 +40,9 @@ type Resolver struct {
 	EnvUser     string                       // service whose env_file is being read
 	Booleans    map[string]string            // the former spelling of that file's unencrypted SOPS booleans
 	UnsetLevel  manifest.Severity
-	Encrypted   []string // the SOPS files that were read
-	Missing []manifest.MissingInput // see [manifest.FoundStack]
-	Needs       *Needs   // nil unless the stack is surveyed
+	Encrypted   []string                // the SOPS files that were read
+	Missing     []manifest.MissingInput // see [manifest.FoundStack]
+	Needs       *Needs                  // nil unless the stack is surveyed
 }
 
 // NewResolver returns a resolver for the stack in a directory.

@@ -3,6 +3,7 @@ package variables
 import (
 	"errors"
 	"fmt"
+	"regexp"
 	"strings"
 
 	"github.com/gitopsd/gitopsd/sync/manifest"

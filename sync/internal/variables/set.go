@@ -20,7 +20,7 @@ type Set struct {
 	Values        map[string]string
 	Missing       map[string]Reference // required, as in ${X:?}
 	Unset         map[string]Reference // replaced by an empty string, as in ${X}
-	HasDefault map[string]bool // replaced by a default, as in ${X:-1}
+	HasDefault    map[string]bool      // replaced by a default, as in ${X:-1}
 	expandedBytes *int                 // bytes that all texts expanded to so far
 }
 
@@ -40,9 +40,9 @@ func (l Reference) isBefore(m Reference) bool {
 // New returns a set with the given values, which may be nil.
 func New(values map[string]string) *Set {
 	return &Set{
-Values: values, Missing: map[string]Reference{}, Unset: map[string]Reference{}, HasDefault: map[string]bool{},
-expandedBytes: new(int),
-}
+		Values: values, Missing: map[string]Reference{}, Unset: map[string]Reference{}, HasDefault: map[string]bool{},
+		expandedBytes: new(int),
+	}
 }
 
 // WithValues returns a set with other values that shares the recorded references and the size limit.

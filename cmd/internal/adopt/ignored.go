@@ -1,0 +1,78 @@
+package adopt
+
+import (
+	"context"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/cluster/disk/volume"
+	"github.com/gitopsd/gitopsd/cmd/internal/ignored"
+	"github.com/gitopsd/gitopsd/reconcile/data"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file gives a writable repository mount the files that Git ignores in it.
+
+// findIgnored lists what Git ignores in the work tree of a project. Without one, that is all that the commit lacks.
+func (m *move) findIgnored(ctx context.Context) (err error) {
+	dir := resolve(m.project.dir)
+	m.ignored = []string{dir}
+	if root := EnclosingWorkTree(dir); root != "" {
+		m.ignored, err = ignored.List(ctx, root)
+		for i, name := range m.ignored {
+			m.ignored[i] = filepath.Join(root, name)
+		}
+	}
+	m.project.ignored = m.ignored
+	return err
+}
+
+// ignoredIn returns the ignored paths that belong to a mounted directory, relative to it.
+func (p *project) ignoredIn(source string) (names []string) {
+	if info, err := os.Stat(source); err != nil || !info.IsDir() {
+		return nil
+	}
+	for _, name := range p.ignored {
+		if data.IsWithin(source, name) {
+			return []string{"."}
+		}
+		rel, isOwn := strings.CutPrefix(name, source+"/")
+		for ; isOwn && name != source; name = filepath.Dir(name) {
+			isOwn = !p.isSeparate(source, name)
+		}
+		if isOwn {
+			names = append(names, rel)
+		}
+	}
+	return names
+}
+
+// carryIgnored copies those files to where the node takes them from at the first start.
+func (a *Adoption) carryIgnored(ctx context.Context, m *move) error {
+	if !m.layout.CarriesFiles || len(m.plan.checkouts) == 0 {
+		return nil
+	}
+	if err := m.findIgnored(ctx); err != nil { // a program may have added some
+		return err
+	}
+	for source, checkout := range m.plan.checkouts {
+		record := state.Volume{Kind: manifest.Mount{Checkout: true, Dir: true}.VolumeKind(), Name: m.stack + "/" + source}
+		tree := filepath.Join(volume.Dir(m.layout.DataRoot, "", record), volume.CarriedDir)
+		if err := os.RemoveAll(tree); err != nil {
+			return err
+		}
+		for _, name := range m.project.ignoredIn(checkout) {
+			from := filepath.Join(checkout, name)
+			if info, err := os.Lstat(from); err == nil && info.Mode()&(fs.ModeSocket|fs.ModeNamedPipe) != 0 {
+				continue
+			}
+			if err := copyEntry(ctx, from, filepath.Join(tree, name)); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
