@@ -95,7 +95,7 @@ func (c *Commands) refreshImages(ctx context.Context, r feature.Request) (api.Re
 		}
 		if len(result.Changes) == 0 {
 			if len(imported) > 0 {
-				result.Message = strings.Replace(result.Message, "all images are up to date", "no image has changed", 1)
+				result.Message = strings.Replace(result.Message, images.UpToDate, "no image has changed", 1)
 			}
 			return api.Result{Index: v.Index, Message: result.Message + note}, nil
 		}
