@@ -72,7 +72,7 @@ func (d *document) exemption(item *yaml.Node) Exemption {
 			d.fail(item, "the exemption has no %q; add it, as in `%s`", need.name, need.as)
 		}
 	}
-	if e.Path != "" && !isAboutMounts(e) && !strings.HasPrefix(e.Rule, Custom+"/") && !d.failed(item.Line) {
+	if e.Path != "" && !isAboutMounts(e) && e.Rule != Restricted+"/host-paths" && !strings.HasPrefix(e.Rule, Custom+"/") && !d.failed(item.Line) {
 		d.fail(item, "%s is not about a path; remove path, or use %s or %s", e.Rule, ruleHostPaths, ruleEngineSockets)
 	}
 	return e

@@ -194,7 +194,7 @@ var supportTable = []support{
 
 	{"volumes", works, "*", ""},
 	{"volumes.*.driver", works, "", "local, or a plugin listed under volumePlugins in gitops.yaml; others fall back to local with a notice"},
-	{"volumes.*.driver_opts", works, "*", "NFS, CIFS, tmpfs and bind options of the local driver"},
+	{"volumes.*.driver_opts", works, "*", "NFS, CIFS, tmpfs and bind options of the local driver; a bind needs an absolute device, without $PWD"},
 	{"volumes.*.external", works, "name", ""},
 	{"volumes.*.labels", works, "*", ""},
 	{"volumes.*.name", works, "", ""},
