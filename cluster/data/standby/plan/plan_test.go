@@ -164,6 +164,8 @@ func TestCopyOfALostNodeOutlivesItsStack(t *testing.T) {
 	w.setGone(&state.Gone{Since: w.now.Log})
 	w.expect(Copying, catalog.StandbyAvailable)
 	w.setGone(nil)
+	w.after(time.Second)
+	w.reportOn("n2", Report{Copy: Copy{Taken: w.now.Wall, Began: w.now.Log}}) // a pass has found the original
 	w.expect(Dropping, "")
 	if w.report(time.Time{}); w.View().Records.Len() > 0 {
 		t.Error("records are left")
