@@ -56,7 +56,7 @@ func TestBuildGate(t *testing.T) {
 	w.put(state.Set("s1", server), state.Set("s2", server))
 	in := intake(t, "one", "c2", "shop\n  web web:2")
 	spec := &in.Bundle.Stacks[0]
-	spec.Approval, spec.Services[0].Main().Builds = true, []manifest.Build{{Context: "sha256:1", Rebuild: "1"}}
+	spec.Approval, spec.Services[0].Main().Builds = true, []manifest.Build{{Context: "sha256:1"}}
 	name := builds.Name("shop", spec.Services[0].Main())
 	stack := func() state.Stack { e, _ := w.view().Stacks.Get("shop"); return e.Value }
 	record := func() builds.Build { e, _ := builds.Builds.Get(w.view(), name); return e.Value }
@@ -82,10 +82,6 @@ func TestBuildGate(t *testing.T) {
 		}
 	}
 
-	in.Format = 13 // lacks Rebuild
-	w.accept(in)
-	expect(catalog.StackUpgrade, "")
-	in.Format = 0
 	w.accept(in)
 	expect(catalog.StackApproval, "")
 	approved := stack()

@@ -461,13 +461,13 @@ func firstValue(t *testing.T, body io.Reader) (v any) {
 	return nil
 }
 
-// schemaName returns the name under which Go programs know a type. Several packages export those of their
-// subpackages as aliases.
+// schemaName returns the released name of a type's schema, which generated clients use. It does not follow a move of
+// the type's package.
 func schemaName(t reflect.Type) string {
 	if strings.HasSuffix(t.PkgPath(), "/cluster/status/verdict") {
 		return "api." + t.Name()
 	}
-	if strings.Contains(t.PkgPath(), "/reconcile/internal/") {
+	if strings.Contains(t.PkgPath(), "/reconcile/") && !strings.HasSuffix(t.PkgPath(), "/reconcile/state") {
 		return "reconcile." + t.Name()
 	}
 	if strings.HasSuffix(t.PkgPath(), "/policy/model") {

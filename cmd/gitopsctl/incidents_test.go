@@ -33,7 +33,12 @@ func serveFrame(t *testing.T, frame sim.Frame) string {
 
 func serveBackend(t *testing.T, backend api.Backend, now time.Time) string {
 	socket := filepath.Join(t.TempDir(), "s")
-	server := api.NewServer(api.Config{Socket: socket, Backend: backend, Live: frameBackend{}, Now: func() time.Time { return now }})
+	noRoutes := api.IngressConfirm.Handle(func(context.Context, api.Reader, struct{}) (api.RouteConfirmation, error) {
+		return api.RouteConfirmation{}, nil
+	})
+	server := api.NewServer(api.Config{
+		Socket: socket, Backend: backend, Live: frameBackend{}, Now: func() time.Time { return now }, Routes: []api.Route{noRoutes},
+	})
 	ended := make(chan error)
 	go func() { ended <- server.Run(t.Context()) }()
 	t.Cleanup(func() { <-ended })

@@ -26,6 +26,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/reconcile/team"
 	"github.com/gitopsd/gitopsd/sync/manifest"
+	"github.com/gitopsd/gitopsd/sync/plain/ctxtime"
 )
 
 // exemption is an entry of exemptions.yaml.
@@ -194,7 +195,7 @@ func (c *cli) awaitAllowed(ctx context.Context, stack string, before int) error 
 				return "", nil
 			})
 		}
-		time.Sleep(100 * time.Millisecond)
+		ctxtime.Sleep(ctx, 100*time.Millisecond) // the next call reports the end of the context
 	}
 }
 

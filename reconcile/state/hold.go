@@ -27,13 +27,22 @@ func (v *View) IsEjected(stack string) bool {
 	return false
 }
 
-// NotAdopted is the reason for which adopt stops the stacks whose projects run in Docker.
-const NotAdopted = "not adopted from Docker yet"
+// The reasons that adopt and eject give for their stops. See [Hold.Purpose].
+const (
+	NotAdopted = "not adopted from Docker yet"
+	Ejecting   = "moving to Docker; if eject was killed, run it again or start the stack"
+)
+
+// The values of [Hold.Purpose].
+const (
+	PurposeAdoption = "adoption"
+	PurposeEjection = "ejection"
+)
 
 // AwaitsAdoption reports whether adopt has stopped a stack, and has not started it.
 func (v *View) AwaitsAdoption(stack string) bool {
 	for _, hold := range Holds.Below(v, stack+"/") {
-		if len(hold.Value.Targets) == 0 && strings.HasSuffix(hold.Value.Reason.Message, "("+NotAdopted+")") {
+		if len(hold.Value.Targets) == 0 && hold.Value.Purpose == PurposeAdoption {
 			return true
 		}
 	}
@@ -56,6 +65,8 @@ type Hold struct {
 	Backup string `json:"backup,omitempty" since:"12"`
 	// IsEjected is set if Docker has taken over the stack, so that its data here is stale.
 	IsEjected bool `json:"ejected,omitempty" since:"14"`
+	// Purpose is set for the stops of adopt and eject.
+	Purpose string `json:"purpose,omitempty" since:"15"`
 	// Writers are the programs that Docker runs on the host paths of an ejected stack.
 	Writers []HoldWriter `json:"writers,omitempty" since:"15"`
 

@@ -30,7 +30,7 @@ func TestGitCryptFiles(t *testing.T) {
 		"env_file: conf/secret":               manifest.Error,
 		"volumes: [./conf/secret:/secret:ro]": manifest.Error,
 		"volumes: [./conf:/conf:ro]":          manifest.Warn,
-		"build: conf":                         manifest.Warn,
+		"build: conf, pull_policy: build":     manifest.Warn,
 	} {
 		b := load(t, Options{Source: "home", Root: writeTree(t, map[string]string{
 			"s/compose.yaml":    "services:\n  web: {image: \"web:1\", " + keys + "}\n",

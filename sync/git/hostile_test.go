@@ -179,9 +179,9 @@ func TestLimits(t *testing.T) {
 		limits Limits
 		text   string
 	}{
-		"tree":    {Limits{Tree: 6000}, "the files of the commit are larger than 5 KiB together"},
+		"tree":    {Limits{Tree: 6000}, "the files of the commit are larger than 5.9KiB together"},
 		"entries": {Limits{Entries: 3}, "more than 3 files and directories"},
-		"object":  {Limits{Object: 4000}, "has an object of 4 KiB"},
+		"object":  {Limits{Object: 4000}, "has an object of 4.9KiB"},
 		"pack":    {Limits{Pack: 100}, "the pack is larger than 100 bytes"},
 	} {
 		if _, err := pull(t, newStore(t, c.limits), b.spec()); !errors.Is(err, TooLarge) || !strings.Contains(err.Error(), c.text) {
@@ -260,7 +260,7 @@ func TestHostilePacks(t *testing.T) {
 		"huge object":     {packOf(1, packEntry(3, 1<<40, nil, []byte("hello"))), TooLarge, "has an object of 1024 GiB"},
 		"impossible size": {packOf(1, []byte{0xb0, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x7f}), TooLarge, "impossible size"},
 		"bomb":            {packOf(1, packEntry(3, 5, nil, make([]byte, 8<<20))), Corrupt, "does not match its declared size"},
-		"sum of objects":  {packOf(6, bomb...), TooLarge, "larger than 4 MiB when unpacked"},
+		"sum of objects":  {packOf(6, bomb...), TooLarge, "larger than 4MiB when unpacked"},
 		"short object":    {packOf(1, packEntry(3, 50, nil, []byte("hello"))), Corrupt, "does not match its declared size"},
 		"unknown kind":    {packOf(1, packEntry(5, 5, nil, []byte("hello"))), Corrupt, "of unknown type 5"},
 		"delta result":    {packOf(2, blob, packEntry(7, len(bigDelta), make([]byte, 20), bigDelta)), TooLarge, "has an object of 1024 GiB"},

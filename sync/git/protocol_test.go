@@ -198,7 +198,7 @@ func TestPackHasItsOwnLimit(t *testing.T) {
 	spec := Spec{Name: "shop", URL: url + "/repo.git", Auth: Auth{Token: canary, CA: ca}}
 	mustPull(t, newStore(t, Limits{}), spec)
 	_, err := pull(t, newStore(t, Limits{Pack: 4 << 20, History: 1}), spec)
-	wantError(t, err, TooLarge, "the pack is larger than 4 MiB")
+	wantError(t, err, TooLarge, "the pack is larger than 4MiB")
 }
 
 func newCommitOn(b *builder) NewCommit {

@@ -306,7 +306,7 @@ func TestServerFaults(t *testing.T) {
 		"redirect loop": {func(w http.ResponseWriter, r *http.Request) {
 			http.Redirect(w, r, r.URL.RequestURI(), http.StatusMovedPermanently)
 		}, nil, Unreachable, "redirects in a loop"},
-		"endless refs":   {advertise(func(w io.Writer) { endless(w) }), nil, TooLarge, "the list of refs is larger than 64 MiB"},
+		"endless refs":   {advertise(func(w io.Writer) { endless(w) }), nil, TooLarge, "the list of refs is larger than 64MiB"},
 		"cut refs":       {advertise(func(w io.Writer) { fmt.Fprint(w, "00ff") }), nil, Unreachable, "closed before the response"},
 		"ERR":            {advertise(func(w io.Writer) { pkt(w, "ERR Repository not found \x1b[31m") }), nil, RepositoryNotFound, "server error: Repository not found ?[31m"},
 		"junk refs":      {advertise(func(w io.Writer) { fmt.Fprint(w, "000ahello\n0000") }), nil, Corrupt, "malformed line"},

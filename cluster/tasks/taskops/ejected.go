@@ -21,3 +21,11 @@ func startUnlessEjected(ctx context.Context, r feature.Request, payload struct{}
 	}
 	return start(ctx, r, payload)
 }
+
+// abortEjection ends only the stop of an ejection, because policy has no say in it.
+func abortEjection(ctx context.Context, r feature.Request, payload struct{}) (api.Result, error) {
+	if hold, _ := state.Holds.Get(r.Leader.View(), HoldName(r.Stack)); hold.Value.Purpose != state.PurposeEjection {
+		return api.Result{}, api.Conflictf("eject has not stopped %s; run `gitopsctl start %[1]s`", r.Stack)
+	}
+	return startUnlessEjected(ctx, r, payload)
+}

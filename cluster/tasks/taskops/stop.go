@@ -74,6 +74,10 @@ func stop(ctx context.Context, r feature.Request, _ struct{}) (api.Result, error
 		why = " (" + r.Reason + ")"
 	}
 	hold.Reason = state.Reason{ID: api.ReasonStopped, Message: "stopped by " + r.Actor + why}
+	hold.Purpose = map[string]string{state.NotAdopted: state.PurposeAdoption, state.Ejecting: state.PurposeEjection}[r.Reason]
+	if state.NewerField(&hold, v.Format) != "" {
+		hold.Purpose = ""
+	}
 	message := "stopped " + path.Join(r.Stack, r.Service) + why
 	return r.Commit(ctx, message, state.Holds.Put(HoldName(r.Stack), e.Version, hold))
 }
@@ -118,7 +122,7 @@ func start(ctx context.Context, r feature.Request, _ struct{}) (api.Result, erro
 	if !exists || !e.Value.Covers(r.Service) {
 		return api.Result{Index: v.Index, Message: target + " is not stopped"}, nil
 	}
-	rest := state.Hold{Reason: e.Value.Reason}
+	rest := state.Hold{Reason: e.Value.Reason, Purpose: e.Value.Purpose}
 	for _, service := range services {
 		if service != r.Service && e.Value.Covers(service) {
 			rest.Targets = append(rest.Targets, state.HoldTarget{Service: service})

@@ -27,7 +27,7 @@ func New(host feature.Host) feature.Feature {
 		Operations: []feature.Operation{
 			feature.On(api.Stop, stop),
 			feature.On(api.Start, startUnlessEjected),
-			feature.On(api.AbortEject, startUnlessEjected),
+			feature.On(api.AbortEject, abortEjection),
 			feature.On(api.RecordAccess, func(ctx context.Context, r feature.Request, _ struct{}) (api.Result, error) {
 				return r.Commit(ctx, r.Reason)
 			}),

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/render"
 )
 
@@ -82,7 +83,7 @@ func (e *Ejection) Run(ctx context.Context) (commands []string, err error) {
 
 // stopLeaving stops the stacks. It notes their holds before it waits, so that no task can run unnoticed afterward.
 func (e *Ejection) stopLeaving(ctx context.Context) error {
-	if err := e.hold(ctx, e.Projects, "moving to Docker; if eject was killed, run it again or start the stack"); err != nil {
+	if err := e.hold(ctx, e.Projects, state.Ejecting); err != nil {
 		return err
 	}
 	for _, l := range e.leaving {

@@ -45,8 +45,8 @@ func settingsText(entries []compose.ProposedStack, otherFormats string) string {
 	b.WriteString(`# Each directory with a Compose file is a stack, and only those that need settings are listed.
 # A stack's name is part of its volume names, so choose it before the first deployment.
 
-## Back up all data each night, after: gitopsctl volume repository add offsite URL
-# defaults:
+defaults:
+  ## Back up all data each night, after: gitopsctl volume repository add offsite URL
 ` + backupProposal)
 	if len(entries) > 0 || otherFormats != "" {
 		b.WriteString("\nstacks:\n")
@@ -88,7 +88,7 @@ func settingsText(entries []compose.ProposedStack, otherFormats string) string {
 	return b.String()
 }
 
-const backupProposal = `#   backup: {repository: offsite, schedule: "30 2 * * *", keepWithin: 30d}` + "\n"
+const backupProposal = `  # backup: {repository: offsite, schedule: "30 2 * * *", keepWithin: 30d}` + "\n"
 
 // proposeIncludes adds to the proposed backup of a gitops.yaml the host paths that services only read. They are not saved
 // unasked, because they may hold keys.
@@ -114,8 +114,8 @@ func proposeIncludes(settings string, stacks []compose.StackSurvey) string {
 		return settings
 	}
 	slices.Sort(read)
-	proposal := "##   Read-only host paths may hold keys, so they are saved only if you add this key to backup:\n" +
-		"##   include: [" + yamlList(slices.Compact(read)...) + "]\n"
+	proposal := "  ## Read-only host paths may hold keys, so they are saved only if you add this key to backup:\n" +
+		"  ## include: [" + yamlList(slices.Compact(read)...) + "]\n"
 	return strings.Replace(settings, backupProposal, backupProposal+proposal, 1)
 }
 

@@ -64,9 +64,9 @@ func Inspect(ctx context.Context, o compose.Options, now time.Time, nodes ...str
 		return nil, err
 	}
 	for i := range stacks {
-		r.Stacks, problems = append(r.Stacks, stacks[i].FoundStack), append(problems, withoutExampleErrors(&stacks[i])...)
+		r.Stacks, problems = append(r.Stacks, stacks[i].FoundStack), append(problems, withoutExampleErrors(o.Root, &stacks[i])...)
 		if stacks[i].Stack == nil {
-			problems = append(problems, notEvaluated(&stacks[i]))
+			problems = append(problems, notEvaluated(o.Root, &stacks[i]))
 		}
 	}
 	problems = slices.Concat(problems, findMissingSubnets(stacks))
@@ -166,12 +166,12 @@ func withoutDiscovered(
 	}), err
 }
 
-func notEvaluated(s *compose.StackSurvey) manifest.Problem {
+func notEvaluated(root string, s *compose.StackSurvey) manifest.Problem {
 	hint := "fix its errors"
 	if len(s.Missing) > 0 {
 		hint += ", or pass its missing variables with --var (examples were used)"
 	}
-	if len(s.Missing) > 0 && !manifest.HasErrors(withoutExampleErrors(s)) {
+	if len(s.Missing) > 0 && !manifest.HasErrors(withoutExampleErrors(root, s)) {
 		var flags []string
 		for _, v := range s.Missing {
 			flags = append(flags, "--var "+v.Name+"=VALUE")

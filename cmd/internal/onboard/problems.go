@@ -2,6 +2,8 @@ package onboard
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -9,12 +11,17 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// withoutExampleErrors returns the problems of a stack, except those about a value that the survey has made up.
-func withoutExampleErrors(s *compose.StackSurvey) []manifest.Problem {
+// withoutExampleErrors returns the problems of a stack, except the errors at a line for which the survey has made up a
+// value.
+func withoutExampleErrors(root string, s *compose.StackSurvey) []manifest.Problem {
 	return slices.DeleteFunc(slices.Clone(s.Problems), func(p manifest.Problem) bool {
-		return p.Severity == manifest.Error && slices.ContainsFunc(s.Missing, func(v compose.MissingVariable) bool {
-			isMadeUp := strings.HasPrefix(v.Example, "example") || strings.HasPrefix(v.Example, "/srv/")
-			return v.Plain && isMadeUp && strings.Contains(p.Message, v.Example)
+		if p.Severity != manifest.Error || !filepath.IsLocal(p.File) {
+			return false
+		}
+		text, _ := os.ReadFile(filepath.Join(root, p.File)) // without it, the error stays
+		lines := strings.Split(string(text), "\n")
+		return p.Line > 0 && p.Line <= len(lines) && slices.ContainsFunc(s.Missing, func(v compose.MissingVariable) bool {
+			return v.Plain && strings.Contains(strings.ReplaceAll(lines[p.Line-1], "${", "$"), "$"+v.Name)
 		})
 	})
 }

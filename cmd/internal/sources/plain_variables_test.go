@@ -10,8 +10,8 @@ import (
 
 func TestVariableStaysPlainOnlyIfAFieldNeedsThat(t *testing.T) {
 	// The old password also occurs in the image's name.
-	f := newGitHubTest(t, idleStack("shop", `labels: ["host=${DOMAIN}"]
-    environment: {PASSWORD: "${PASSWORD}"}`))
+	f := newGitHubTest(t, idleStack("shop", `labels: ["host=${DOMAIN:-}"]
+    environment: {PASSWORD: "${PASSWORD:-}"}`))
 	f.awaitDeployed("shop")
 	set := func(variables ...manifest.Variable) string {
 		op := api.SetVariables.With(api.Operation{ID: api.NewRequestID()}, manifest.VariableSet{

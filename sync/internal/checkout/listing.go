@@ -95,7 +95,7 @@ func (w *listing) file(name, resolved string) error {
 			w.top, manifest.Bytes(w.tree.Limits.ContentSize))}
 	}
 	if w.tree.hashed[resolved].isGitCrypt {
-		w.omit(ruleGitCrypt, name, "it "+gitCryptAdvice) // the ciphertext stays, as in a locked checkout
+		w.omit(gitCryptRule, name, "it "+gitCryptAdvice) // the ciphertext stays, as in a locked checkout
 	}
 	w.blobs[entry.Digest] = manifest.BlobRef{Path: name, Size: entry.Size}
 	entry.Path = w.relative(name)

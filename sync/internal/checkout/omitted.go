@@ -76,10 +76,10 @@ func checkPointer(rel string, head []byte) error {
 }
 
 const (
-	ruleGitCrypt   = manifest.RuleTree + "git-crypt"
+	gitCryptRule   = "git-crypt"
 	gitCryptAdvice = "is encrypted with git-crypt, which gitopsd cannot decrypt; encrypt it with SOPS instead"
 )
 
 func isGitCrypt(head []byte) bool { return bytes.HasPrefix(head, []byte("\x00GITCRYPT\x00")) }
 
-func gitCryptError(rel string) error { return UnusableError{ruleGitCrypt, rel + " " + gitCryptAdvice} }
+func gitCryptError(rel string) error { return UnusableError{gitCryptRule, rel + " " + gitCryptAdvice} }

@@ -1,4 +1,4 @@
-// Package retryafter reads the Retry-After header.
+// Package retryafter reads the Retry-After header of an HTTP response, which has either seconds or a date.
 package retryafter
 
 import (
