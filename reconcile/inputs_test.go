@@ -52,6 +52,7 @@ func TestMissingInputs(t *testing.T) {
 		"bare name":            {`environment: [PASSWORD]`, ""},
 		"escaped":              {`command: [sh, -c, "echo $$HOME"]`, ""},
 		"disabled service":     {"init: true}\n  debug: {image: \"web:1\", profiles: [debug], user: \"${UID}\"", ""},
+		"extended service":     {"extends: base}\n  base: {image: \"web:1\", user: \"${UID}\", profiles: []", missing},
 		"ignored file":         {`volumes: ["./redis.conf:/etc/redis.conf"]`, missing},
 		"directory like one":   {`volumes: ["./wiki.js/:/wiki"]`, ""},
 		"data directory":       {`volumes: ["./data:/data"]`, ""},

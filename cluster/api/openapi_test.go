@@ -467,7 +467,8 @@ func schemaName(t reflect.Type) string {
 	if strings.HasSuffix(t.PkgPath(), "/cluster/status/verdict") {
 		return "api." + t.Name()
 	}
-	if strings.Contains(t.PkgPath(), "/reconcile/") && !strings.HasSuffix(t.PkgPath(), "/reconcile/state") {
+	_, name, isOfCore := strings.Cut(t.PkgPath(), "/reconcile/")
+	if isOfCore && !slices.Contains([]string{"autoscale", "routes", "state", "team"}, name) {
 		return "reconcile." + t.Name()
 	}
 	if strings.HasSuffix(t.PkgPath(), "/policy/model") {

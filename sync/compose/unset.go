@@ -53,18 +53,27 @@ func (c *converter) recordUnsetVariables() {
 		return
 	}
 	used := variables.New(nil)
-	for _, u := range c.units {
+	expand := func(u *unit, root *yaml.Node) {
 		vars := used.WithValues(u.vars.Values)
-		expand := func(n *yaml.Node) { _, _ = vars.Expand(n.Value, u.pos(n)) } // substituteAll reports errors
+		forEachInterpolated(root, func(n *yaml.Node) { _, _ = vars.Expand(n.Value, u.pos(n)) }) // substituteAll reports errors
+	}
+	for _, u := range c.units {
 		for _, kv := range u.services() {
-			if _, isDisabled := c.project.DisabledServices[kv[0].Value]; u.extended[kv[0].Value] || u.isWhole && !isDisabled {
-				forEachInterpolated(kv[1], expand)
+			if _, isDisabled := c.project.DisabledServices[kv[0].Value]; isDisabled || !u.isWhole {
+				continue
+			}
+			seen := map[extendsRef]bool{}
+			for at := (extendsRef{u, kv[0].Value}); at.unit != nil && !seen[at]; at = at.unit.extends[at.service] {
+				seen[at] = true
+				if service := yamlfile.Child(yamlfile.Child(at.unit.root, "services"), at.service); service != nil {
+					expand(at.unit, service)
+				}
 			}
 		}
 		for _, kv := range yamlfile.Pairs(u.root) {
 			isAnchors := strings.HasPrefix(kv[0].Value, "x-") && kv[0].Value != extension.Key
 			if u.isWhole && kv[0].Value != "services" && !isAnchors {
-				forEachInterpolated(kv[1], expand)
+				expand(u, kv[1])
 			}
 		}
 	}

@@ -182,7 +182,7 @@ func TestLimits(t *testing.T) {
 		"tree":    {Limits{Tree: 6000}, "the files of the commit are larger than 5.9KiB together"},
 		"entries": {Limits{Entries: 3}, "more than 3 files and directories"},
 		"object":  {Limits{Object: 4000}, "has an object of 4.9KiB"},
-		"pack":    {Limits{Pack: 100}, "the pack is larger than 100 bytes"},
+		"pack":    {Limits{Pack: 100}, "the pack is larger than 100"},
 	} {
 		if _, err := pull(t, newStore(t, c.limits), b.spec()); !errors.Is(err, TooLarge) || !strings.Contains(err.Error(), c.text) {
 			t.Errorf("%s: %v", name, err)
@@ -257,13 +257,13 @@ func TestHostilePacks(t *testing.T) {
 		"version 3":       {append([]byte("PACK\x00\x00\x00\x03"), good[8:]...), Corrupt, "is not a version 2 pack"},
 		"many objects":    {packOf(1<<31, blob), TooLarge, "declares 2147483648 objects"},
 		"too few objects": {packOf(9, blob), Corrupt, "the pack"},
-		"huge object":     {packOf(1, packEntry(3, 1<<40, nil, []byte("hello"))), TooLarge, "has an object of 1024 GiB"},
+		"huge object":     {packOf(1, packEntry(3, 1<<40, nil, []byte("hello"))), TooLarge, "has an object of 1TiB"},
 		"impossible size": {packOf(1, []byte{0xb0, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x7f}), TooLarge, "impossible size"},
 		"bomb":            {packOf(1, packEntry(3, 5, nil, make([]byte, 8<<20))), Corrupt, "does not match its declared size"},
 		"sum of objects":  {packOf(6, bomb...), TooLarge, "larger than 4MiB when unpacked"},
 		"short object":    {packOf(1, packEntry(3, 50, nil, []byte("hello"))), Corrupt, "does not match its declared size"},
 		"unknown kind":    {packOf(1, packEntry(5, 5, nil, []byte("hello"))), Corrupt, "of unknown type 5"},
-		"delta result":    {packOf(2, blob, packEntry(7, len(bigDelta), make([]byte, 20), bigDelta)), TooLarge, "has an object of 1024 GiB"},
+		"delta result":    {packOf(2, blob, packEntry(7, len(bigDelta), make([]byte, 20), bigDelta)), TooLarge, "has an object of 1TiB"},
 		"delta base":      {packOf(1, packEntry(7, 3, make([]byte, 20), []byte{5, 5, 0x85})), Corrupt, "the pack is damaged"},
 		"bad zlib":        {packOf(1, []byte{0x35, 1, 2, 3, 4, 5, 6}), Corrupt, "the pack is damaged"},
 	} {

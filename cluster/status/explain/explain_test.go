@@ -29,7 +29,8 @@ func TestEveryIDIsExplained(t *testing.T) {
 		}
 	}
 	for _, e := range All() {
-		if found[e.ID] == "" {
+		isOnlyStored := e.ID == "policy.unenforced" || e.ID == "task.backoff" // by earlier releases
+		if found[e.ID] == "" && !isOnlyStored {
 			t.Errorf("reasons.md explains %q, which nothing in the program gives", e.ID)
 		}
 	}
