@@ -154,6 +154,9 @@ func (p *plan) markOwnVolumes() error {
 }
 
 func (a *Adoption) start(ctx context.Context) error {
+	if slices.ContainsFunc(a.moves, func(m *move) bool { return len(m.plan.hostnames) > 0 }) {
+		a.Logf("each container with data keeps its host name, unless its file sets one")
+	}
 	for _, m := range a.moves {
 		a.Logf("starting stack %s", m.stack)
 		data := api.AdoptedData{Volumes: m.plan.volumes, Hostnames: m.plan.hostnames}
