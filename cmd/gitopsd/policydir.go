@@ -21,6 +21,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
+	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
 	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -92,6 +93,7 @@ func (o *options) policy(ctx context.Context) (engine *policy.Engine, err error)
 type policyWatcher struct {
 	opts    *options
 	node    *cluster.Node
+	wasUsed bool // the directory has had a policy since the start
 	refusal atomic.Pointer[api.Notice]
 	foreign atomic.Pointer[[]manifest.Problem] // the files of other programs in the directory
 }
@@ -103,6 +105,9 @@ func (o *options) watchPolicyDir(node *cluster.Node) feature.Feature {
 }
 
 func (w *policyWatcher) notices(v *state.View) (notices []api.Notice) {
+	if _, isReplaced := admission.PolicySource(v); isReplaced && w.opts.policyDir == "" {
+		return nil
+	}
 	if notice := w.refusal.Load(); notice != nil {
 		notices = append(notices, *notice)
 	}
@@ -178,13 +183,17 @@ func watchDirectory(ctx context.Context, dir string) (watch func() bool, event f
 }
 
 func (w *policyWatcher) activate(ctx context.Context, src policy.Source) error {
+	name := w.opts.savedPolicyFile()
+	old, _ := os.ReadFile(name)
+	if isUnused := old == nil && w.opts.policyDir == "" && reflect.DeepEqual(src, policy.Source{}); isUnused && !w.wasUsed {
+		return nil
+	}
+	w.wasUsed = true
 	if err := w.node.SetOwnPolicy(ctx, src); err != nil {
 		return err
 	}
-	name := w.opts.savedPolicyFile()
 	data := manifest.Canonical(savedPolicy{w.opts.policyDirectory(), src})
-	old, _ := os.ReadFile(name)
-	if isUnused := old == nil && w.opts.policyDir == "" && reflect.DeepEqual(src, policy.Source{}); isUnused || bytes.Equal(old, data) {
+	if bytes.Equal(old, data) {
 		return nil
 	}
 	if err := replaceFile(name, data); err != nil {
