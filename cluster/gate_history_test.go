@@ -67,6 +67,8 @@ type gateHistory struct {
 	services map[string]string // the line of each in Git
 	rules    []gateRules       // the one in force; two while it changes
 	count    int               // numbers the commits and digests
+	unset    map[string]string // by service, the variable that has no value
+	approved map[string]bool   // the variables that were unset at an approval
 
 	seen     map[string]taskVersion // by task
 	deployed map[taskVersion]bool   // what has been the stable version of its service
@@ -79,6 +81,7 @@ func newGateHistory(t *testing.T, seed int) *gateHistory {
 		rig: newRig(t), rand: rand.New(rand.NewPCG(uint64(seed), 0)), registry: &registries{images: map[string]string{}},
 		tags: map[string]string{}, services: map[string]string{"web": "app:1"}, rules: []gateRules{{}},
 		seen: map[string]taskVersion{}, deployed: map[taskVersion]bool{}, rollouts: map[string]string{},
+		unset: map[string]string{}, approved: map[string]bool{},
 	}
 	for _, tag := range historyTags {
 		h.publish(tag, "1000")
@@ -115,10 +118,17 @@ func (h *gateHistory) commit() {
 		settings = "job"
 	}
 	h.services[name] = h.pick(historyTags...) + " " + settings
+	delete(h.unset, name)
 	if name != "web" && h.rand.IntN(4) == 0 {
 		delete(h.services, name)
+	} else if h.rand.IntN(5) == 0 { // its value is only in an ignored file
+		h.unset[name] = "V" + h.nextID()
+		h.services[name] += " env.UNSET=" + h.unset[name]
 	}
 	text := "shop"
+	for _, variable := range slices.Sorted(maps.Values(h.unset)) {
+		text += " lacks=" + variable
+	}
 	for _, name := range slices.Sorted(maps.Keys(h.services)) {
 		text += "\n  " + name + " " + h.services[name] + " monitor=1ms"
 	}
@@ -156,7 +166,15 @@ func (h *gateHistory) unblock() {
 		h.t.Logf("%s: %v", kind, h.command(api.Operation{Kind: kind}))
 	}
 	_, err := h.Operate(h.t.Context(), api.Operation{Kind: api.OpApprove, ID: api.NewRequestID(), Source: "fleet"})
-	h.t.Logf("approve: %v", err)
+	if h.t.Logf("approve: %v", err); err == nil {
+		h.noteApproval()
+	}
+}
+
+func (h *gateHistory) noteApproval() {
+	for _, variable := range h.unset {
+		h.approved[variable] = true
+	}
 }
 
 func (h *gateHistory) operate() {
@@ -178,6 +196,9 @@ func (h *gateHistory) operate() {
 	for _, i := range h.rand.Perm(len(valid)) {
 		if res, err := h.Operate(h.t.Context(), valid[i]); err == nil {
 			h.t.Logf("%s %s: %s", valid[i].Kind, service, res.Message)
+			if valid[i].Kind == api.OpApprove {
+				h.noteApproval()
+			}
 			return
 		}
 	}
@@ -234,6 +255,9 @@ func (h *gateHistory) checkTasks(v *state.View) {
 		task := &e.Value
 		spec := v.ServiceSpec(task.Spec)
 		svc, _ := v.Services.Get(task.Key())
+		if variable := spec.Main().Env["UNSET"]; variable != "" && !h.approved[variable] {
+			h.t.Errorf("%s starts without %s, which nobody has approved: %s", id, variable, task.Why.Message)
+		}
 		version, isKnown := h.seen[id]
 		version.spec = task.Spec // it can change in place
 		if !isKnown {
