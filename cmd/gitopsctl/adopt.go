@@ -112,6 +112,9 @@ func (c *cli) adopt(ctx context.Context, o adoptOptions) error {
 		for i := 0; i < len(p.Risks) && (o.dryRun || !o.yes); i++ { // otherwise Run reports them next
 			c.note("warning: needs --force: %s", p.Risks[i])
 		}
+		if len(p.Denied) > 0 && o.dryRun {
+			c.note("warning: needs `gitopsctl policy exempt %s --reason TEXT`: %s", p.Stack, p.Denied[0])
+		}
 	}
 	if o.dryRun {
 		return nil
@@ -120,7 +123,7 @@ func (c *cli) adopt(ctx context.Context, o adoptOptions) error {
 		return err
 	}
 	if err = adoption.Run(ctx); err == nil {
-		c.note("adopted %s; Docker keeps the stopped containers and a stale copy of their data until you remove "+
+		c.note("adopted %s; Docker keeps the stopped containers and the originals of copied data until you remove "+
 			"them. To return to Docker, run `gitopsctl adopt %s --undo`", names, previews[0].Project)
 	}
 	return err

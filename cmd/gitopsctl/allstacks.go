@@ -11,7 +11,7 @@ import (
 )
 
 // withAll adds --all to a command whose argument is a stack. It then runs for each stack that gitopsd operates. One
-// failure stops no other stack. isIrrelevant selects the errors that are none with --all.
+// failure stops no other stack. isIrrelevant selects the errors that count only if no stack succeeds.
 func (c *cli) withAll(cmd *cobra.Command, isIrrelevant func(error) bool) *cobra.Command {
 	var isAll bool
 	cmd.Flags().BoolVar(&isAll, "all", false, "all stacks, apart from previews and those that run in Docker")
@@ -30,20 +30,28 @@ func (c *cli) withAll(cmd *cobra.Command, isIrrelevant func(error) bool) *cobra.
 		defer cancel()
 		st, err := c.daemon().Status(ctx, "")
 		var failed []string
+		var skipped error
+		isDone := false
 		for _, s := range st.Stacks {
 			isOperated := !api.IsPreviewSource(s.Source) && !s.Ejected && !s.AwaitsAdoption && !s.Removing && len(s.Services) > 0
 			if !isOperated || cmd.Context().Err() != nil {
 				continue
 			}
-			if err := run(cmd, []string{s.Name}); err != nil {
+			switch err := run(cmd, []string{s.Name}); {
+			case err == nil:
+				isDone = true
+			case isIrrelevant(err):
+				skipped = cmp.Or(skipped, err)
+			default:
 				c.note("%s: %v", s.Name, err)
-				if !isIrrelevant(err) {
-					failed = append(failed, s.Name)
-				}
+				failed = append(failed, s.Name)
 			}
 		}
 		if len(failed) > 0 {
 			return fmt.Errorf("%s failed for %s", cmd.Name(), state.ListSome(failed))
+		}
+		if !isDone {
+			err = cmp.Or(err, skipped)
 		}
 		return cmp.Or(err, cmd.Context().Err())
 	}

@@ -87,7 +87,7 @@ func (c *cli) eject(ctx context.Context, o adoptOptions) error {
 	if err != nil {
 		return err
 	}
-	c.note("ejected %s; gitopsd keeps a stale copy of the data. To start under Docker, run:", names)
+	c.note("ejected %s; gitopsd keeps the originals of copied data. To start under Docker, run:", names)
 	for _, command := range commands {
 		c.note("  %s", command)
 	}

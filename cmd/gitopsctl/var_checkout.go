@@ -30,8 +30,8 @@ func (c *cli) importCheckout(ctx context.Context, o renderOptions, stack string,
 	t := &table{columns: []string{"STACK", "FROM", "VARIABLES"}}
 	var replaced []string
 	for _, change := range changes {
-		if len(change.Surplus) > 0 {
-			c.note("%s: %s", change.Path, change.SurplusText())
+		if remark := change.Remark(); remark != "" {
+			c.note("%s: %s", change.Path, remark)
 		}
 		if len(change.Variables) > 0 {
 			t.add(change.Stack, text(change.Stack), text(change.Path), text(strings.Join(change.Names(), ", ")))

@@ -109,6 +109,7 @@ func Revision(v *state.View, in Intake) plan.Plan {
 		a.markAccepted(&next)
 		a.storeSettings()
 		a.findTies()
+		a.followEjections()
 		a.acceptStacks()
 		a.prune()
 		a.retryRestOfCommit()

@@ -30,25 +30,47 @@ func (a *acceptance) checkRenames() []hold {
 	return holds
 }
 
-// checkLeftVariables holds each removed stack whose new name lacks a variable that is stored for it, with that name.
-func (a *acceptance) checkLeftVariables() (holds []hold) {
-	const format = "stack %s appears to be renamed to %s, which lacks the stored %s: run `gitopsctl var import .` in " +
-		"the checkout or `gitopsctl var set --stack %[2]s NAME`, or keep the old name with `name: %[1]s`"
+// checkLeftValues holds each removed stack whose new name lacks a value that is stored for it, with that name.
+func (a *acceptance) checkLeftValues() (holds []hold) {
+	const format = "stack %s appears to be renamed to %s, which lacks %s, or keep the old name with `name: %[1]s`"
 	for _, name := range a.gone {
-		old, stored := &a.v.Stacks.Ref(name).Value, storedVariables(a.v, a.in.Source, name)
-		if old.Applied == nil || len(stored) == 0 {
+		old := &a.v.Stacks.Ref(name).Value
+		if old.Applied == nil {
 			continue
 		}
+		var found []hold
 		for _, newName := range a.revision.NewNames(old) {
-			has := storedVariables(a.v, a.in.Source, newName)
-			left := slices.DeleteFunc(slices.Clone(stored), func(variable string) bool { return slices.Contains(has, variable) })
-			if next := a.revision.Rendered(newName); len(left) > 0 && next != nil && !a.wasAccepted(next) {
-				why := plan.Reasonf(catalog.StackRenamed, format, name, newName, state.ListSome(left))
-				holds = append(holds, hold{why: why, stacks: []string{name, newName}, isAboutInputs: true})
+			next := a.revision.Rendered(newName)
+			if next == nil || a.wasAccepted(next) {
+				continue
 			}
+			left := a.leftValues(name, next)
+			if left == "" { // the others only look like it
+				found = nil
+				break
+			}
+			why := plan.Reasonf(catalog.StackRenamed, format, name, newName, left)
+			found = append(found, hold{why: why, stacks: []string{name, newName}, isAboutInputs: true})
 		}
+		holds = append(holds, found...)
 	}
 	return holds
+}
+
+// leftValues names the variables or the secret that only the old name of a stack has, and the command that stores them.
+func (a *acceptance) leftValues(old string, next *manifest.Stack) string {
+	has := storedVariables(a.v, a.in.Source, next.Name)
+	left := slices.DeleteFunc(storedVariables(a.v, a.in.Source, old), func(name string) bool { return slices.Contains(has, name) })
+	if len(left) > 0 {
+		return "the stored " + state.ListSome(left) + ": run `gitopsctl var import .` in the checkout or " +
+			"`gitopsctl var set --stack " + next.Name + " NAME`"
+	}
+	for _, s := range next.Secrets {
+		if s.External && !a.v.Secrets.Has(s.Name) && a.v.Secrets.Has(old+"/"+s.Key) {
+			return "the secret " + s.Key + ": run `gitopsctl secret set " + manifest.ShellWord(s.Name) + " < FILE`"
+		}
+	}
+	return ""
 }
 
 // storedVariables returns the names of the variables that are stored for a stack, in any of its env files.

@@ -180,3 +180,31 @@ func (a *acceptance) canShareNode(one, other *manifest.Service) bool {
 	cache := nodes.NewCache(a.v)
 	return slices.ContainsFunc(cache.MatchingNodes(one), func(node string) bool { return cache.MeetsConstraints(other, node) })
 }
+
+// followEjections keeps an ejected stack stopped under its new name. `git mv` gives its host paths new names too, and
+// Docker goes on writing there.
+func (a *acceptance) followEjections() {
+	followed := map[string]bool{}
+	for _, name := range a.gone {
+		old := &a.v.Stacks.Ref(name).Value
+		for key, e := range state.Holds.Below(a.v, name+"/") {
+			if len(e.Value.Writers) == 0 || old.Applied == nil {
+				continue
+			}
+			ejected, _ := a.v.Rendered(old.Applied.Release)
+			isEjected := func(next manifest.Service) bool {
+				return slices.ContainsFunc(ejected.Services, func(s manifest.Service) bool {
+					return change.ProgramOf(s.Main()) == change.ProgramOf(next.Main())
+				})
+			}
+			for _, newName := range a.revision.NewNames(old) {
+				next := a.revision.Rendered(newName)
+				isDue := next != nil && len(a.holds[newName]) == 0 && !a.wasAccepted(next) && !a.v.IsEjected(newName)
+				if isDue && !followed[newName] && slices.ContainsFunc(next.Services, isEjected) {
+					followed[newName] = true
+					a.plan.Items = append(a.plan.Items, state.Item{state.Holds.Set(newName+key[len(name):], e.Value)})
+				}
+			}
+		}
+	}
+}

@@ -25,7 +25,7 @@ type hold struct {
 // stackGuards find the holds of a revision. They are reported in this order.
 var stackGuards = []func(a *acceptance) []hold{
 	(*acceptance).checkRenames,
-	(*acceptance).checkLeftVariables,
+	(*acceptance).checkLeftValues,
 	(*acceptance).checkUnlisted,
 	(*acceptance).checkHiddenData,
 	(*acceptance).checkRemovedSeeds,

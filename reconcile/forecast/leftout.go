@@ -45,8 +45,12 @@ func withLeftOut(after *state.View, accepted plan.Step, steps []plan.Step) (out 
 			warnings = append(warnings, leftOut)
 			continue
 		case deployment.IsStopped(after, s.Stack, s.Service) && svc.Target != "":
+			command := "start " + key
+			if after.IsEjected(s.Stack) {
+				command = "adopt " + s.Stack
+			}
 			s.Warnings = append(s.Warnings, plan.Reasonf(reasonLeftOut, "leaves out %s while it is stopped", key).
-				Advise("run `gitopsctl start %s`", key))
+				Advise("run `gitopsctl %s`", command))
 		}
 		out = append(out, s)
 	}

@@ -61,4 +61,3 @@ func WrittenTo(v *state.View, stack string) iter.Seq2[string, WrittenFiles] {
 		}
 	}
 }
-

@@ -124,6 +124,9 @@ func (c *comparison) findStopped(status *status.StackStatus) (out []api.Differen
 		d.Git = status.Revision
 		d.Compose = api.RunsCompose(c.v, status.Name)
 		d.Reason = state.Reason{ID: api.ReasonStopped, Message: cause}.Advise("run `gitopsctl start %s`", d.Task)
+		if status.AwaitsAdoption || status.Ejected { // a start would run it beside Docker's
+			d.Reason = d.Reason.Advise("run `gitopsctl adopt %s` to take it over from Docker", status.Name)
+		}
 		out = append(out, d)
 	}
 	for _, svc := range status.Services {

@@ -34,6 +34,8 @@ type Preview struct {
 	StaleRules []string `json:"staleRules,omitempty"`
 
 	Leftovers []Leftover `json:"leftovers,omitempty"`
+	// Denied has what policy is known to deny in the stack. Run fails on that.
+	Denied []string `json:"denied,omitempty"`
 	// Risks describes the data and service that would be lost. Run fails on them without [Options.Force].
 	Risks []string `json:"risks,omitempty"`
 }
@@ -186,6 +188,7 @@ func (a *Adoption) selectProjects(ctx context.Context) (skipped []string, err er
 		m := &move{name: name, project: project}
 		switch err := offers.findStack(ctx, m); {
 		case err == nil:
+			m.preview.Denied = offers.denials(m.stack)
 			a.moves = append(a.moves, m)
 		case a.All && api.KindOf(err) == api.NotFound:
 			skipped = append(skipped, name)
@@ -204,9 +207,10 @@ func (a *Adoption) selectProjects(ctx context.Context) (skipped []string, err er
 // offers knows the stacks that the newest revision of each source would add.
 type offers struct {
 	*Adoption
-	status api.Status
-	added  map[string]map[string]bool // by source; nil until needed
-	first  map[string]string          // commit by source, if none is accepted
+	status   api.Status
+	added    map[string]map[string]bool // by source; nil until needed
+	first    map[string]string          // commit by source, if none is accepted
+	findings []manifest.Problem         // of those revisions
 }
 
 func (o *offers) load(ctx context.Context) error {
@@ -222,6 +226,7 @@ func (o *offers) load(ctx context.Context) error {
 		} else if err != nil {
 			return fmt.Errorf("%w; fix source %s, or name another with --source", err, s.Name)
 		}
+		o.findings = append(o.findings, planned.Findings...)
 		for _, location := range planned.Listed {
 			o.matcher.add(location)
 		}
@@ -256,6 +261,19 @@ func (o *offers) findStack(ctx context.Context, m *move) error {
 		return fmt.Errorf("projects %s and %s both match stack %s; adopt only one of them", o.moves[at].name, m.name, m.stack)
 	}
 	return o.findSource(m)
+}
+
+func (o *offers) denials(stack string) (texts []string) {
+	problems := o.findings
+	if i := slices.IndexFunc(o.status.Stacks, func(s status.StackStatus) bool { return s.Name == stack }); i >= 0 {
+		problems = o.status.Stacks[i].Problems
+	}
+	for _, p := range problems {
+		if p.Stack == stack && isDenial(p) {
+			texts = append(texts, p.String())
+		}
+	}
+	return texts
 }
 
 func (o *offers) findSource(m *move) error {

@@ -37,7 +37,7 @@ func (c Checkout) MountProblems(ctx context.Context, stack *manifest.Stack) (pro
 			for _, m := range k.Mounts {
 				source := path.Join(stack.Dir, m.Source)
 				names := c.ignoredOf(m, source, mounted)
-				if len(names) == 0 {
+				if len(names) == 0 || layout().IsEjected {
 					continue
 				}
 				copied, hasCopy := nodeCopy(layout(), k.Name, m)

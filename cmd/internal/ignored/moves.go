@@ -36,11 +36,14 @@ func (c Checkout) findMoves(ctx context.Context, stacks []render.StackSurvey, la
 	facts := c.hostFacts()
 	for i := range stacks {
 		s := &stacks[i]
-		for _, owner := range c.formerNames(s, stacks, facts) {
-			paths, isMoved := movedPaths(facts[owner][compose.HostPathsVariable], filepath.Join(c.Options.Root, s.Dir), isGone)
-			if !isMoved || belongsElsewhere(s, stacks, layout) {
-				continue
+		var owner, paths string
+		most := 0
+		for _, name := range c.formerNames(s, stacks, facts) {
+			if list, moved := movedPaths(facts[name][compose.HostPathsVariable], filepath.Join(c.Options.Root, s.Dir), isGone); moved > most {
+				owner, paths, most = name, list, moved
 			}
+		}
+		if most > 0 && !belongsElsewhere(s, stacks, layout) {
 			change := Change{Path: s.Dir, IsMove: true}
 			change.Source, change.Stack = c.Options.Source, s.Name
 			change.Variables = []manifest.Variable{{Name: compose.HostPathsVariable, Value: paths, Plain: true}}
@@ -48,7 +51,6 @@ func (c Checkout) findMoves(ctx context.Context, stacks []render.StackSurvey, la
 				change.Variables = append(change.Variables, manifest.Variable{Name: compose.SubnetsVariable, Value: subnets, Plain: true})
 			}
 			changes = append(changes, change)
-			break
 		}
 	}
 	return changes, err
@@ -71,27 +73,29 @@ func (c Checkout) hostFacts() map[string]map[string]string {
 	return facts
 }
 
-// formerNames returns the names under which the paths of a stack may be stored: its own, or for a new stack those that
-// the checkout no longer has.
+// formerNames returns the names under which the paths of a stack may be stored: its own, or for a new stack the deployed
+// ones that the checkout no longer has.
 func (c Checkout) formerNames(s *render.StackSurvey, all []render.StackSurvey, facts map[string]map[string]string) []string {
-	isDeployed := slices.ContainsFunc(c.Options.Values.Deployed(), func(d manifest.DeployedStack) bool { return d.Name == s.Name })
-	if isDeployed || facts[s.Name] != nil {
+	isDeployed := func(name string) bool {
+		return slices.ContainsFunc(c.Options.Values.Deployed(), func(d manifest.DeployedStack) bool { return d.Name == name })
+	}
+	if isDeployed(s.Name) || facts[s.Name] != nil {
 		return []string{s.Name}
 	}
 	return slices.DeleteFunc(state.Keys(facts), func(name string) bool {
-		return slices.ContainsFunc(all, func(other render.StackSurvey) bool { return other.Name == name })
+		return !isDeployed(name) || slices.ContainsFunc(all, func(other render.StackSurvey) bool { return other.Name == name })
 	})
 }
 
 // movedPaths updates the entries of [compose.HostPathsVariable] whose path is gone, and exists below dir instead.
-func movedPaths(list, dir string, isGone func(string) bool) (_ string, isMoved bool) {
+func movedPaths(list, dir string, isGone func(string) bool) (_ string, moved int) {
 	entries := strings.Split(list, ",")
 	for i, entry := range entries {
 		key, old, _ := strings.Cut(strings.TrimSpace(entry), "=")
 		next := filepath.Join(dir, key)
 		if _, err := os.Lstat(next); err == nil && old != "" && isGone(old) && !strings.Contains(next, ",") {
-			entries[i], isMoved = key+"="+next, true
+			entries[i], moved = key+"="+next, moved+1
 		}
 	}
-	return strings.Join(entries, ","), isMoved
+	return strings.Join(entries, ","), moved
 }

@@ -4,8 +4,11 @@ import (
 	"cmp"
 	"context"
 	"maps"
+	"os"
 	"path"
+	"path/filepath"
 	"slices"
+	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -26,6 +29,7 @@ type Change struct {
 	manifest.VariableSet
 	Path     string   // of the file in the repository, or of the stack's directory if its data has moved
 	IsMove   bool     // the variables have the new place of the stack's data
+	Secret   string   // the name of a secret that is older than its file; an import does not store it
 	Replaced []string // the variables that have another value now
 	Surplus  []string // the stored variables that the file lacks
 }
@@ -33,6 +37,10 @@ type Change struct {
 // Changes returns what an import would store. It needs the role admin.
 func (c Checkout) Changes(ctx context.Context) (changes []Change, err error) {
 	layout, err := api.GetLayout.Call(ctx, c.Client, api.StackQuery{})
+	if err != nil {
+		return nil, err
+	}
+	secrets, err := c.Client.Secrets(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -46,6 +54,14 @@ func (c Checkout) Changes(ctx context.Context) (changes []Change, err error) {
 		s := &stacks[i]
 		if belongsElsewhere(s, stacks, layout) {
 			continue
+		}
+		for _, secret := range secrets {
+			file, isIgnored := s.SecretFiles[secret.Name]
+			if info, err := os.Stat(filepath.Join(opts.Root, file)); isIgnored && err == nil && info.ModTime().After(secret.Since.Add(time.Second)) {
+				change := Change{Path: file, Secret: secret.Name}
+				change.Stack = s.Name
+				changes = append(changes, change)
+			}
 		}
 		for _, set := range s.Local {
 			change, err := c.compare(ctx, s, set)
@@ -129,16 +145,29 @@ func (c Change) Problem() manifest.Problem {
 	switch {
 	case c.IsMove:
 		p.Message = "the data that the stack uses in place has moved here; run `gitopsctl var import .` to store its new path"
+	case c.Secret != "":
+		p.Message = "this file is newer than its secret; run `gitopsctl secret set " + manifest.ShellWord(c.Secret) + " < " +
+			manifest.ShellWord(c.Path) + "`"
 	case len(c.Variables) > 0:
 		p.Message = "the stored values differ from this file in " + state.ListSome(c.Names()) + "; run `gitopsctl var import .`"
 	default:
-		p.Severity, p.Message = manifest.Notice, c.SurplusText()
+		p.Severity, p.Message = manifest.Notice, c.surplusText()
 	}
 	return p
 }
 
-// SurplusText says how to remove the stored variables that the file lacks.
-func (c Change) SurplusText() string {
+// Remark says what an import leaves undone, or is empty.
+func (c Change) Remark() string {
+	if c.Secret != "" {
+		return c.Problem().Message
+	} else if len(c.Surplus) > 0 {
+		return c.surplusText()
+	}
+	return ""
+}
+
+// surplusText says how to remove the stored variables that the file lacks.
+func (c Change) surplusText() string {
 	scope := "--stack " + manifest.ShellWord(c.Stack)
 	if c.File != "" {
 		scope += " --env-file " + manifest.ShellWord(c.File)

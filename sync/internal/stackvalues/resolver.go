@@ -127,7 +127,7 @@ func (r *Resolver) ReadEnv(e EnvSource, into map[string]string, lookup envfile.L
 			flag = " --env-file " + manifest.ShellWord(file)
 		}
 		r.Add(manifest.Error, rule, e.By, r.EnvUser, "env_file %s is not in the repository; commit it, "+
-			"or store it with `gitopsctl var import --stack %s%s FILE`", e.File, r.Stack, flag)
+			"or store it with `gitopsctl var import .` in the checkout or `gitopsctl var import --stack %s%s FILE`", e.File, r.Stack, flag)
 	}
 	if isStored && r.Charge(diag.Weight{Values: len(stored)}, e.By) {
 		maps.Copy(into, stored)
