@@ -6,11 +6,13 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/compat"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/compose"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -120,5 +122,14 @@ func TestUpgradeRecordsWhatAStackAlreadyLacks(t *testing.T) {
 	}
 	if w.pushFiles("c4", shopWith(`user: "${OTHER}", `+keys)); w.heldStacks() == "" {
 		t.Error("a variable that is new after the upgrade holds nothing")
+	}
+}
+
+func TestEachMissingInputIsShown(t *testing.T) {
+	w, _ := threeNodes(t)
+	w.pushFiles("c1", shopWith(`user: "${OPT}", volumes: [./app.conf:/app.conf]`))
+	st, _ := status.OfStack(w.view(), "shop")
+	if got := fmt.Sprint(st.Reasons); !strings.Contains(got, "OPT") || !strings.Contains(got, "app.conf") {
+		t.Errorf("an approval would release more than %s", got)
 	}
 }

@@ -79,7 +79,7 @@ func NewServer(c Config) *Server {
 }
 
 func (s *Server) unknown(_ http.ResponseWriter, r *http.Request) error {
-	return newError(NotFound, fmt.Sprintf("gitopsd %s has no route %s %s: check that gitopsctl has the same version",
+	return newError(NotFound, fmt.Sprintf("gitopsd %s has no route %s %s: check that gitopsctl has the same version, or upgrade the agents",
 		s.cfg.Version, r.Method, clip.Marked(r.URL.Path, 100)))
 }
 

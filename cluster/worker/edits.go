@@ -108,11 +108,12 @@ func (w *Worker) MountedFiles(view *state.View, task *state.Task) (out []Mounted
 				continue
 			}
 			path := w.PrivateCopy(task.ID, c, m)
-			if m.Seed {
+			switch {
+			case m.Seed:
 				path = w.SeedPath(view, task.Stack, m.Source)
-			} else if m.Checkout {
+			case m.Checkout:
 				path = w.host.WorkCopies.Path(taskrun.WorkCopyKey(task.Stack, m), task.ID)
-			} else if path == "" {
+			case path == "":
 				path = w.laidOut(task.Stack, m)
 			}
 			if path != "" {

@@ -82,14 +82,7 @@ func loadWithin(ctx context.Context, opts render.Options) (*manifest.Bundle, err
 	return b, nil
 }
 
-// loadAsSource renders a directory as the given source of the cluster, with its name and stored variables.
-func (c *cli) loadAsSource(ctx context.Context, o renderOptions) (*manifest.Bundle, error) {
-	if err := c.useStoredValues(ctx, &o); err != nil {
-		return nil, err
-	}
-	return o.load(ctx)
-}
-
+// useStoredValues makes a directory render as the given source of the cluster, with its name and stored variables.
 func (c *cli) useStoredValues(ctx context.Context, o *renderOptions) error {
 	info, err := api.ListValues.Call(ctx, c.daemon(), api.ValuesQuery{Source: o.source})
 	if err != nil {

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -170,7 +171,8 @@ func watchDirectory(ctx context.Context, dir string) (watch func() bool, event f
 			case <-ctx.Done():
 				return
 			case <-watcher.Events:
-			case <-watcher.Errors: // events were lost
+			case err := <-watcher.Errors:
+				slog.Debug("events of the policy directory were lost", "err", err)
 			}
 			select {
 			case changed <- struct{}{}:

@@ -238,7 +238,7 @@ func (r *Revision) NewNames(old *state.Stack) (names []string) {
 		e := r.View.Stacks.Ref(f.Name)
 		isAboutToStart := e != nil && e.Value.Source == r.Source && e.Value.Applied == nil && r.Rendered(f.Name) != nil
 		isNew := e == nil || isAboutToStart || slices.Contains(old.Successors, f.Name)
-		if isNew && (f.Dir == old.Dir || r.looksLike(old, r.Rendered(f.Name))) {
+		if isNew && !r.View.AwaitsAdoption(f.Name) && (f.Dir == old.Dir || r.looksLike(old, r.Rendered(f.Name))) {
 			names = append(names, f.Name)
 		}
 	}
@@ -255,7 +255,7 @@ func (r *Revision) BlockedSuccessors(
 		next := r.Rendered(f.Name)
 		e, isKnown := r.View.Stacks.Get(f.Name)
 		isTaken := isKnown && e.Value.Source != r.Source && !e.Value.Removing
-		if isDeployable := next != nil && !isDenied(f.Name) && !isTaken; isDeployable {
+		if isDeployable := next != nil && !isDenied(f.Name) && !isTaken; isDeployable || r.View.AwaitsAdoption(f.Name) {
 			continue
 		}
 		hasNeverRun := e.Value.Applied == nil || isTaken

@@ -159,7 +159,7 @@ var shellPath = regexp.MustCompile(`^(?:\$\{\w+:?-)?(?:\$(PWD|HOME)|\$\{(PWD|HOM
 // shellDirectory returns "." for $PWD and "~" for $HOME at the start of a path. An empty value would turn it into a path
 // at the root of the host.
 func (x *expander) shellDirectory(name string) string {
-	if m := shellPath.FindStringSubmatch(x.text); m == nil || m[1]+m[2] != name {
+	if m := shellPath.FindStringSubmatch(x.text); len(m) < 3 || m[1]+m[2] != name {
 		return ""
 	}
 	return map[string]string{"PWD": ".", "HOME": "~"}[name]
