@@ -3,6 +3,7 @@ package verdict
 import (
 	"cmp"
 	"slices"
+	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/builds"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
@@ -64,7 +65,7 @@ func ProgressToward(v *state.View, status *status.StackStatus, revision manifest
 		}
 	}
 	if len(status.Reasons) > 0 {
-		p.Reason = status.Reasons[0]
+		p.Reason = withOtherHolds(status.Reasons[0], e.Value.Wanted)
 	}
 	src, _ := v.Sources.Get(e.Value.Source)
 	f := facts{Stack: e.Value, view: v, source: &src.Value, status: status, awaited: awaited, first: p.Reason}
@@ -110,6 +111,20 @@ func SourceHold(waiting []state.Reason, trouble *state.Reason) Progress {
 		return Progress{End: EndFailed, Reason: *trouble}
 	}
 	return Progress{}
+}
+
+// withOtherHolds adds to the first hold of a stack the causes of its others, because one approval releases them all.
+func withOtherHolds(first state.Reason, wanted state.Wanted) state.Reason {
+	if !wanted.IsHeld() || len(wanted.Reasons) < 2 || wanted.Reasons[0] != first {
+		return first
+	}
+	var causes []string
+	for _, why := range wanted.Reasons {
+		cause, _ := why.Split()
+		causes = append(causes, cause)
+	}
+	_, advice := first.Split()
+	return state.Reason{ID: first.ID, Cause: first.Cause, Message: strings.Join(causes, "; also, ")}.Advise("%s", advice)
 }
 
 func endAs(end Ending) func(*facts, *Progress) { return func(_ *facts, p *Progress) { p.End = end } }
