@@ -87,7 +87,8 @@ func Observe(v *state.View, seen []Sighting, now plan.Now) (p plan.Plan, wake ti
 		switch {
 		case !known || s.Incarnation < e.Value.Incarnation:
 		case was != nil:
-			isLeftBehind := s.Format > 0 && s.Format < v.Format // it has halted, and runs as in a partition
+			format := max(s.Format, e.Value.Format)                                      // a heartbeat can arrive before the metadata
+			isLeftBehind := format > 0 && format < min(v.Format, state.OldestPeerFormat) // it has halted, and runs as in a partition
 			if s.Presence == PresenceAlive && s.Incarnation >= was.Incarnation && !isLeftBehind {
 				back[s.Node] = true
 				e.Value.Gone, e.Value.Incarnation = nil, s.Incarnation

@@ -16,7 +16,7 @@ func TestNodeThatCannotReadTheLogStaysGone(t *testing.T) {
 	if _, err := s.Try(now.Log, []state.Item{{state.Set("n-old", old)}}); err != nil {
 		t.Fatal(err)
 	}
-	for format, returns := range map[int]bool{12: false, state.Format: true} {
+	for format, returns := range map[int]bool{0: false, 12: false, state.Format: true} {
 		p, _ := Observe(s.View(), []Sighting{{Node: "n-old", Incarnation: 2, Presence: PresenceAlive, Format: format}}, now)
 		if p.Empty() == returns {
 			t.Errorf("an agent with format %d: %+v", format, p.Steps)
