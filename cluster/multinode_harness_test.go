@@ -259,7 +259,7 @@ func (m *machine) join(name string, role state.Role) *machine {
 
 func (m *machine) joinRestricted(name string) *machine {
 	m.w.t.Helper()
-	token, err := trust.ParseToken(string(m.do(api.Operation{Kind: api.OpTokenCreate, Restricted: true}).Secret))
+	token, err := trust.ParseToken(string(m.do(api.Operation{Kind: api.OpTokenCreate, Restricted: true, Pool: true}).Secret))
 	if err != nil {
 		m.w.t.Fatal(err)
 	}

@@ -126,6 +126,9 @@ func stacksWithChangedHolds(v *state.View, after uint64) (stacks []string) {
 	keys, _ := v.Since(after, "records")
 	for _, key := range keys {
 		if node, isOwn := state.RecordNode(key); isOwn {
+			if name, isCopy := strings.CutPrefix(key, state.Copies.OnNode(node).Key("")); isCopy {
+				stacks = append(stacks, lookup.StackName(name))
+			}
 			if service, isStop := strings.CutPrefix(key, state.LocalStops.OnNode(node).Key("")); isStop {
 				stacks = append(stacks, lookup.StackName(service))
 			}

@@ -11,10 +11,12 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/transition"
+	"github.com/gitopsd/gitopsd/reconcile/migration"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -86,9 +88,11 @@ func (s *serviceRun) predecessors(node string, svc *state.Service, target *manif
 		return nil
 	}
 	mounts := change.NewlyMounted(s.declarations, s.ix.spec(svc.Stable), target)
+	rivals := s.rivals(node, svc)
 	for _, r := range s.outgoingTasks() {
+		isRival := slices.ContainsFunc(rivals, func(w change.Writer) bool { return w.Task.ID == r.task.ID })
 		maySucceed := svc.Stable == "" && !change.HasOtherSuccessor(s.v, r.task.Stack, r.Spec, s.name)
-		if change.BlocksStart(s.v, &r.task, target, maySucceed, mounts, node) {
+		if isRival || change.BlocksStart(s.v, &r.task, target, maySucceed, mounts, node) {
 			out = append(out, r)
 		}
 	}
@@ -113,26 +117,39 @@ func (s *serviceRun) dataInUse(node string, svc *state.Service, target *manifest
 			return plan.Reasonf(catalog.VolumeInUse, "waiting for %s to stop and release the data mounted at %s", old.ID, w.Target)
 		}
 	}
-	if s.next.Pinned == nil && !s.isOutgoing() { // no guard has checked what a rollback starts
-		return state.Reason{}
-	}
-	w := change.HeirWriting(s.v, s.name, target, mounts, node, false)
-	if w == nil && s.isOutgoing() { // its successor may have started while it had no task
-		wasStopped := svc.Hold != "" && !s.isKept // handOverData covers a kept service
-		heir := change.HeirWriting(s.v, s.name, target, data.Mounts(s.declarations, target, nil), node, wasStopped)
-		if heir != nil && heir.Task.Desired == state.DesiredRun && heir.Task.Made.After(svc.Started) && heir.Task.Stack != s.name {
-			w = heir
+	rivals := s.rivals(node, svc)
+	if s.next.Pinned != nil { // no guard has checked what a rollback starts
+		if w := change.HeirWriting(s.v, s.name, target, mounts, node); w != nil {
+			rivals = append(rivals, *w)
 		}
 	}
-	if w != nil && s.next.Pinned == nil && !s.isKept && s.v.ServiceSpec(w.Task.Spec).ShareData {
-		return state.Reason{}
-	}
-	if w != nil && (s.isKept || !s.goes(w.Task.Key())) {
-		return plan.Reasonf(catalog.VolumeInUse, "%s now uses the data mounted at %s", w.Task.Key(), w.Target).
-			Advise("run `gitopsctl stop %s` to return the data to this service, and keep it stopped: two writers damage data",
-				w.Task.Key())
+	for _, w := range rivals {
+		isHandedOver := s.goes(w.Task.Key()) && !s.isKept
+		if !isHandedOver && (w.IsRetained || s.dry == nil) {
+			return volumes.ExplainRival(w.Task, w.Target)
+		}
 	}
 	return state.Reason{}
+}
+
+// rivals returns the tasks of other services that keep this one from its data on a node, unless it runs there already.
+func (s *serviceRun) rivals(node string, svc *state.Service) []change.Writer {
+	for _, e := range s.v.TasksOf(s.key) {
+		if e.Value.Node == node && migration.HasStarted(s.v, e.Value) {
+			return nil
+		}
+	}
+	return s.changes.Rivals(&state.Task{Stack: s.name, Service: s.service, Spec: svc.Target, Node: node})
+}
+
+// trackSharers records who else writes to the data of a service when that leaves Git.
+func (s *serviceDraft) trackSharers() {
+	switch {
+	case !s.departureOf(s.service).HasLeftGit():
+		s.svc.Sharers = nil
+	case s.svc.Sharers == nil:
+		s.svc.Sharers = change.Sharers(s.v, &s.next, s.svc.Target)
+	}
 }
 
 // isOutgoing reports whether the service has left Git but is still healed, as during a suspension or for its ties.

@@ -11,6 +11,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/transition"
+	"github.com/gitopsd/gitopsd/reconcile/migration"
 	"github.com/gitopsd/gitopsd/reconcile/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/operate"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
@@ -24,6 +25,11 @@ import (
 func (s *serviceRun) applyHolds(svc *state.Service, target *manifest.Service, item *state.Item) bool {
 	ofNetworks := s.networkHolds(s.service, target)
 	holds := append(deployment.HoldsOn(s.v, s.name, s.service), ofNetworks...)
+	if job := migration.UndoneJobOf(s.v, s.name, s.service); job != "" {
+		svc.Watches = true
+		why := plan.Reasonf(catalog.VolumeHeld, "stopped until %s has run on the restored data", job)
+		holds = append(holds, state.Hold{Reason: why})
+	}
 	if len(holds) == 0 {
 		return false
 	}

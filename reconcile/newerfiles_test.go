@@ -58,16 +58,14 @@ func TestPathWithNewerFilesWaits(t *testing.T) {
 	}
 }
 
-func TestCopyWaitsIfItsStackHasAGate(t *testing.T) {
-	for inUse, wantsApproval := range map[string]bool{"/srv/a": true, "": false} { // copied, or moved
+func TestCopyWaitsWhileItsServiceRuns(t *testing.T) {
+	for _, isRunning := range []bool{true, false} {
 		w := vipWorld(t)
 		w.deployRouted("fleet", mountingStack("bind:/srv/a:/data"))
-		gated := mountingStack("bind:/srv/b:/data")
-		gated[0].Approval = true
-		w.acceptStacks(gated, data.MountFinding{KeepsFiles: true, InUse: inUse})
+		w.acceptStacks(mountingStack("bind:/srv/b:/data"), data.MountFinding{KeepsFiles: true, InUse: "/srv/a", IsRunning: isRunning})
 		e, _ := w.view().Stacks.Get("shop")
-		if wanted := e.Value.Wanted; wanted.IsHeld() != wantsApproval {
-			t.Errorf("with files in %q, the revision is %+v", inUse, wanted)
+		if wanted := e.Value.Wanted; wanted.IsHeld() != isRunning {
+			t.Errorf("running: %t; the revision is %+v", isRunning, wanted)
 		}
 	}
 }

@@ -297,6 +297,10 @@ func (s *stackRun) replacementBlocker(gone []rollout.Task, target *manifest.Serv
 		case target.Exclusive && !lease.IsExclusive(s.v, t.Spec):
 			return plan.OfTask(t.ID, awaitNodeReason("%s was created before the service became exclusive and may still run on %s",
 				t.ID, nodes.DescribeAbsent(s.v, t.Node)).Advise("Bring the node back, or run `gitopsctl node rm %s`", name))
+		case e.Value.Gone != nil && !e.Value.Gone.Confirmed && data.UnfencedMountOfTask(s.v, &t.Task) != "":
+			return plan.OfTask(t.ID, awaitNodeReason("%s may still write to the shared storage at %s from %s",
+				t.ID, data.UnfencedMountOfTask(s.v, &t.Task), nodes.DescribeAbsent(s.v, t.Node)).
+				Advise("Restore the connection, or run `gitopsctl node confirm-gone %s` if the node is down", name))
 		case target.FixedAddress() && t.Desired != state.DesiredReady: // a prepared task has no address yet
 			return plan.OfTask(t.ID, awaitNodeReason("%s may still hold its fixed address on %s",
 				t.ID, nodes.DescribeAbsent(s.v, t.Node)).Advise("Bring the node back, or run `gitopsctl node rm %s`", name))

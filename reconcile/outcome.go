@@ -328,7 +328,7 @@ func (s *stackRun) explainKeptRename(why state.Reason, svc *state.Service) state
 		return why
 	}
 	if s.next.Stable == nil { // it has no earlier version of its own
-		return why.Restate("%s; not rolled back, because the new image may have migrated local data", why.Message).
+		return why.Restate("%s; not rolled back, because the new image may have migrated its data", why.Message).
 			Advise("push a fix, or revert the commit to roll back anyway")
 	}
 	return migration.NotRolledBack(why, "rollback "+s.name)

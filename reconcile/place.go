@@ -135,14 +135,15 @@ func (s *serviceRun) checkPlacementDeadline(svc *state.Service, target *manifest
 	if svc.Step == state.StepRollback {
 		policy = target.Rollback
 	}
-	needsOperator := svc.Stable == "" && machine.NeedsOperator(svc.Reason)
+	awaitsStop := svc.Reason.ID == catalog.VolumeInUse && svc.Reason.Next != ""
+	needsOperator := svc.Stable == "" && (machine.NeedsOperator(svc.Reason) || awaitsStop)
 	if end := plan.Later(svc.Started, s.now.Resumed).Add(policy.Deadline.Std()); s.now.Log.Before(end) && !needsOperator {
 		s.plan.WakeAt(s.name, end)
 		return false
 	}
 	back := (policy.FailureAction == "" || policy.FailureAction == manifest.ActionRollback) && !target.Job()
 	back = back && !migration.MustNotDowngrade(s.v, s.key, svc, target) && !s.hasMovedAway(svc, target)
-	updateAtFault := !s.loss.unplaced && svc.Step != state.StepRollback
+	updateAtFault := !s.loss.unplaced && svc.Reason.ID != catalog.VolumeInUse && svc.Step != state.StepRollback
 	if back && updateAtFault && deployment.CanRollBack(s.v, svc) && s.wouldStableFit(svc) {
 		if moved { // those changes used this spec's disruption budget; roll back in the next plan
 			s.plan.WakeAt(s.name, s.now.Log)

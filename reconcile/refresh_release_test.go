@@ -106,7 +106,7 @@ func TestFailedRefreshOnDataStalls(t *testing.T) {
 	r := newReleaseWorld(t, "shop\n  web ends:main volume=data")
 	r.refresh("", "crashes-web")
 	r.expect("shop Stalled")
-	r.expectText(r.do("status", ""), "may have migrated local data")
+	r.expectText(r.do("status", ""), "may have migrated its data")
 	if status, _ := status.OfStack(r.view(), "shop"); len(status.Updates) != 1 || status.Updates[0].ToDigest != "sha256:crashes-web" {
 		t.Errorf("the status has the updates %+v", status.Updates)
 	}

@@ -98,7 +98,7 @@ func (s *serviceDraft) updateInPlace() {
 func (s *serviceDraft) checkData() {
 	s.isMigrated = !s.target.Job() && migration.MayHaveMigrated(s.v, s.key, s.svc)
 	s.svc.Migrated = s.isMigrated
-	s.exclusion = data.ExclusionOf(s.ix.spec, s.declarations, s.target, s.slots).Scope
+	s.exclusion = data.ExclusionOf(s.v, s.declarations, s.target, s.slots).Scope
 }
 
 func (s *serviceDraft) joinRollback() bool { return s.rollBackWithOthers(s.svc) }

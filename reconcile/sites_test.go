@@ -222,7 +222,17 @@ func TestErrorsOfClientsCountOnlyOnPathsThatWorked(t *testing.T) {
 	}
 }
 
-func TestFailedRollbackNamesADatabaseOfAnotherStack(t *testing.T) {
+// refuseUndo waits for the request to undo a service, and answers as a node does whose task has used its database.
+func (w *world) refuseUndo(key string) {
+	w.settleFor(time.Minute, false)
+	if e, isRequested := state.Undos.Get(w.view(), key); isRequested {
+		e.Value.Refusal = "it has used its database"
+		w.put(state.Undos.Put(key, e.Version, e.Value))
+	}
+	w.settleFor(time.Minute, false)
+}
+
+func TestFailedImageStaysOnADatabaseOfAnotherStack(t *testing.T) {
 	for _, host := range []string{"pg", "pg.store", "store-pg-1", "pg.site", "store-pg-1.site"} {
 		w, run := idleSite(t)
 		edits := map[string]string{"blog": "on-80:1 env.DB_HOST=" + host, "new": "store\n  pg postgres:15 net=site@site"}
@@ -232,9 +242,9 @@ func TestFailedRollbackNamesADatabaseOfAnotherStack(t *testing.T) {
 		run("commit c3", siteStacks(edits))
 		w.settleFor(5*time.Second, false)
 		w.setAnswer("500", "blog/web")
-		w.settleFor(2*time.Minute, false)
-		if status := run("status", ""); !strings.Contains(status, "may have migrated store/pg") {
-			t.Errorf("the database at %s is not named:\n%s", host, status)
+		w.refuseUndo("blog/web")
+		if status := run("status", ""); !strings.Contains(status, "not rolled back, because the new image may have migrated") {
+			t.Errorf("the database at %s is not noticed:\n%s", host, status)
 		}
 	}
 }
@@ -249,9 +259,9 @@ func TestWorkingImageOnASharedDatabaseStays(t *testing.T) {
 	run("commit c3", siteStacks(edits))
 	w.settleFor(2*time.Second, false)
 	w.setAnswer("500", "shop/web")
-	w.settleFor(2*time.Minute, false)
+	w.refuseUndo("blog/web")
 	status := run("status", "")
-	if !strings.Contains(status, "may have migrated store/pg") || strings.Contains(status, "gitopsctl rollback blog") {
+	if !strings.Contains(status, "may have migrated its database") || strings.Contains(status, "gitopsctl rollback blog") {
 		t.Errorf("with a cause elsewhere:\n%s", status)
 	}
 	w.setAnswer("", "shop/web")

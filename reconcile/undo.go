@@ -63,10 +63,25 @@ func (s *serviceRun) rollBackAfterUndo(svc *state.Service) bool {
 	if undo.SetAside == "" || !deployment.CanRollBack(s.v, svc) {
 		return false
 	}
+	if migration.IsCodeOnly(s.v, s.name, undo) {
+		svc.Reason = undo.Why.Restate("%s; it had not used its database", undo.Why.Message)
+		s.rollback(svc)
+		return true
+	}
 	svc.Reason = undo.Why.Restate("%s; no client had written to the new version, so its data was restored too, "+
 		"and what it wrote is set aside for 7 days as copy %s", undo.Why.Message, undo.SetAside)
 	svc.Reason.Message += migration.DescribeSetAside(s.v, s.name, undo) + migration.MentionSkipped(s.v, s.name)
 	svc.Reason.Message += migration.ExplainUndone(s.v, s.name, s.v.ServiceSpec(svc.Target))
 	s.rollback(svc)
 	return true
+}
+
+// trackProof records which services are seen to work after the return from a newer image.
+func (s *stackRun) trackProof() {
+	if s.next.Outcome.Kind == "" || s.deleted || s.v.Records.Len() == 0 {
+		return
+	}
+	proven, wake := migration.Prove(s.v, &s.next, s.now.Log)
+	s.next.Proven = proven
+	s.plan.WakeAt(s.name, wake)
 }

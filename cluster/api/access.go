@@ -14,15 +14,16 @@ import (
 
 // TokenInfo describes a join token. The Raft log does not hold its secret.
 type TokenInfo struct {
-	ID         string     `json:"id"`
-	Role       state.Role `json:"role"`
-	Made       time.Time  `json:"made"` // wall time, like the other times
-	By         string     `json:"by"`
-	Expires    time.Time  `json:"expires"`
-	UsedBy     string     `json:"usedBy,omitempty"`     // id of the node that joined with it
-	UsedByName string     `json:"usedByName,omitempty"` // the name of that node
-	UsedAt     time.Time  `json:"usedAt,omitzero"`
-	Restricted bool       `json:"restricted,omitempty"`
+	ID          string     `json:"id"`
+	Role        state.Role `json:"role"`
+	Made        time.Time  `json:"made"` // wall time, like the other times
+	By          string     `json:"by"`
+	Expires     time.Time  `json:"expires"`
+	UsedBy      string     `json:"usedBy,omitempty"`     // id of the node that joined with it
+	UsedByName  string     `json:"usedByName,omitempty"` // the name of that node
+	UsedAt      time.Time  `json:"usedAt,omitzero"`
+	Restricted  bool       `json:"restricted,omitempty"`
+	OutsidePool bool       `json:"outsidePool,omitempty"`
 }
 
 // tokensOf lists the join tokens, oldest first.
@@ -31,7 +32,8 @@ func tokensOf(v *state.View) []TokenInfo {
 	for id, e := range v.Tokens.All() {
 		t := e.Value
 		out = append(out, TokenInfo{
-			ID: id, Role: t.Role, Restricted: t.Restricted, Made: t.Made, By: t.By, Expires: t.Expires,
+			ID: id, Role: t.Role, Restricted: t.Restricted, OutsidePool: t.OutsidePool,
+			Made: t.Made, By: t.By, Expires: t.Expires,
 			UsedBy: t.UsedBy, UsedByName: nodeName(v, t.UsedBy), UsedAt: t.UsedAt,
 		})
 	}

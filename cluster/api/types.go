@@ -103,6 +103,8 @@ type Operation struct {
 	User    string            `json:"user,omitempty"`   // of a registry; empty = the password is an identity token
 	// Restricted limits the worker that joins with the token to its own tasks and to reading status.
 	Restricted bool `json:"restricted,omitempty"`
+	// Pool lets a restricted worker take any task. Otherwise it gets only the services that select it.
+	Pool bool `json:"pool,omitempty"`
 	// Network is the payload of network.enable.
 	Network NetworkSpec `json:"network,omitzero"`
 	// Deadline is the time after which the machine of a drained node is expected to disappear.

@@ -107,6 +107,8 @@ type RepositorySpec struct {
 	KnownHosts  string `json:"knownHosts,omitempty"`
 	// AbsentSnapshots passes the keys of [PreparedRepository.Absent] to [AddRepository].
 	AbsentSnapshots []string `json:"absentSnapshots,omitempty"`
+	// NoState removes the state key of the repository. Otherwise [AddRepository] keeps it unless it gets another.
+	NoState bool `json:"noState,omitempty"`
 }
 
 // RepositoryName selects a repository.

@@ -50,6 +50,7 @@ func (w *Worker) gateOnData(view *state.View, assigned []converge.Assignment) {
 			Volumes: w.imageVolumes(a),
 			Active:  live[a.ID] || mayBeStarting,
 			Ended:   a.Last.HasEnded(),
+			HasRun:  a.Last.StartedUnix > 0,
 		}
 	}
 	gates := volumes.DataGates(view, tasks)

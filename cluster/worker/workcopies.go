@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/disk/writablemount"
 	"github.com/gitopsd/gitopsd/cluster/runtime"
@@ -24,10 +25,36 @@ func (w *Worker) useOfWorkCopy(key writablemount.Key) writablemount.Use {
 		return m.Checkout && taskrun.WorkCopyKey(key.Stack, m) == key
 	})
 	return writablemount.Use{
-		HasStack: view.Stacks.Ref(key.Stack) != nil,
-		IsNeeded: isMounted || view.Volumes.Ref(state.VolumeKey(vol.Node, vol.Kind, vol.Name)) != nil,
-		IsLocked: volumes.FindConflict(view, volumes.VolumeRemove, "", vol) != nil,
+		HasStack:   view.Stacks.Ref(key.Stack) != nil,
+		IsNeeded:   isMounted || view.Volumes.Ref(state.VolumeKey(vol.Node, vol.Kind, vol.Name)) != nil,
+		IsLocked:   volumes.FindConflict(view, volumes.VolumeRemove, "", vol) != nil,
+		DeployedAt: func() time.Time { return deployedAt(view, key.Stack) },
 	}
+}
+
+// deployedAt returns the wall time at which the latest deployment of a stack ended, or zero. The event that reports the
+// end has both clocks.
+func deployedAt(view *state.View, stack string) time.Time {
+	s, _ := view.Stacks.Get(stack)
+	ended := s.Value.Outcome.Ended
+	if ended.IsZero() {
+		return ended
+	}
+	for key, e := range view.Events.All() {
+		if at, _ := state.EventTime(key); !at.Before(ended) {
+			return ended.Add(e.Value.Time.Sub(at))
+		}
+	}
+	return ended
+}
+
+// FindDiscardedEdit names a text file of a work copy whose edit the files with a digest would replace, or returns "". It
+// may be called from any goroutine.
+func (w *Worker) FindDiscardedEdit(ctx context.Context, vol state.Volume, digest string) (string, error) {
+	key := writablemount.KeyOf(vol)
+	return w.host.WorkCopies.FindDiscardedEdit(key, digest, func(digest string) (string, error) {
+		return w.ContentPath(ctx, manifest.Mount{Digest: digest, Dir: key.IsDir})
+	})
 }
 
 // ResetWorkCopy undoes the edits to the committed files of a volume, and returns their number. A work copy without other

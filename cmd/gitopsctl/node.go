@@ -135,8 +135,12 @@ func (c *cli) showNode(ctx context.Context, ref string) error {
 	if n.Certificate != nil {
 		certificate = "expires " + n.Certificate.Ends.UTC().Format(time.RFC3339)
 	}
+	role := roleName(n.Role, n.Restricted)
+	if n.OutsidePool {
+		role += ", outside the pool"
+	}
 	for _, row := range [][2]string{
-		{"id", n.ID}, {"state", presence}, {"role", roleName(n.Role, n.Restricted)}, {"availability", n.State()},
+		{"id", n.ID}, {"state", presence}, {"role", role}, {"availability", n.State()},
 		{"platform", n.Platform}, {"version", n.Version},
 		{"stuck", nodes.StuckMessage(n.Stuck)}, {"cpu", reserved(n.ReservedCPU, n.CPU) + " reserved"},
 		{"memory", reservedMemory(n) + " reserved"},

@@ -23,7 +23,7 @@ func (c *cli) tokenCmd() *cobra.Command {
 
 func (c *cli) tokenCreateCmd() *cobra.Command {
 	var role string
-	var restricted, install bool
+	var restricted, pool, install bool
 	var ttl time.Duration
 	cmd := &cobra.Command{
 		Use: "create", Short: "Create a join token and print the join command",
@@ -33,9 +33,10 @@ only once, and anyone who has it can join.
 
 Servers vote in Raft; use 1, 3 or 5. Workers do not vote. Both run tasks.
 
-Root on a server or an ordinary worker is an administrator of the whole cluster. We
-recommend --restricted for workers: such a node can only report on its own tasks and read
-status.
+Root on a server or an ordinary worker is an administrator of the whole cluster, and
+each opens all published ports. Use --restricted for a rented machine: it can only report
+on its own tasks and read status. It gets only the stacks that are listed for it and the
+services that select it by name or node label, unless you add --pool.
 
 Exit codes: 0 success, 2 error.`,
 		Example: "  gitopsctl token create --role worker --restricted --install\n" +
@@ -43,7 +44,7 @@ Exit codes: 0 success, 2 error.`,
 		Args: cobra.NoArgs,
 		RunE: c.running(func(ctx context.Context, _ []string) error {
 			res, err := c.write(ctx, api.Operation{
-				Kind: api.OpTokenCreate, Role: state.Role(role), TTL: manifest.Duration(ttl), Restricted: restricted,
+				Kind: api.OpTokenCreate, Role: state.Role(role), TTL: manifest.Duration(ttl), Restricted: restricted, Pool: pool,
 			})
 			if err != nil {
 				return err
@@ -66,7 +67,8 @@ Exit codes: 0 success, 2 error.`,
 		}),
 	}
 	cmd.Flags().StringVar(&role, "role", string(state.RoleWorker), "`role` of the new node: server or worker")
-	cmd.Flags().BoolVar(&restricted, "restricted", false, "limit the worker to its own tasks and to reading status")
+	cmd.Flags().BoolVar(&restricted, "restricted", false, "limit the worker to what Git names for it, and to reading status")
+	cmd.Flags().BoolVar(&pool, "pool", false, "let a restricted worker take any task")
 	cmd.Flags().BoolVar(&install, "install", false, "print a command that installs the service")
 	cmd.Flags().DurationVar(&ttl, "ttl", time.Duration(api.TokenTTL),
 		"expire the token after this `duration` (1m to 168h)")

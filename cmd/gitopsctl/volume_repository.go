@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"io/fs"
 	"maps"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -45,6 +47,9 @@ func (c *cli) repositoryAddCmd() *cobra.Command {
 encrypted. URL is /PATH, s3:https://HOST/BUCKET, sftp:USER@HOST:PATH or sftp://USER@HOST:PORT//PATH.
 Without --password-file, the password is read from standard input.
 
+Backups also save the cluster's state with its secrets, if the repository has a key for that.
+A new repository gets the key of the others. The first gets the one in gitopsd/state-key.txt of
+your configuration directory, which is created if it is missing. Adding it again keeps its key.
 Exit codes: 0 success, 2 error.`,
 		Example: "  gitopsctl volume repository add nas /mnt/nas/backups --password-file password.txt",
 		Args:    cobra.ExactArgs(2),
@@ -87,7 +92,8 @@ Exit codes: 0 success, 2 error.`,
 	cmd.Flags().StringVar(&spec.StateRecipient, "state-to", "",
 		"allow backups of the cluster state, encrypted to this age public `key`")
 	cmd.Flags().StringVar(&stateKey, "state-key-file", "", "like --state-to, with the key in this `file`, created if missing")
-	cmd.MarkFlagsMutuallyExclusive("state-to", "state-key-file")
+	cmd.Flags().BoolVar(&spec.NoState, "no-state", false, "do not back up the cluster state there")
+	cmd.MarkFlagsMutuallyExclusive("state-to", "state-key-file", "no-state")
 	return cmd
 }
 
@@ -107,6 +113,25 @@ func (c *cli) loadStateKey(path string) (string, error) {
 	return key.Public(), nil
 }
 
+// chooseStateKey returns the public key for a repository that was given none, or "" if it exists and keeps its own.
+func (c *cli) chooseStateKey(ctx context.Context, name string) (string, error) {
+	all, err := api.ListRepositories.Call(ctx, c.daemon(), struct{}{})
+	if err != nil || slices.ContainsFunc(all, func(r api.Repository) bool { return r.Name == name }) {
+		return "", err
+	}
+	if at := slices.IndexFunc(all, func(r api.Repository) bool { return r.StateRecipient != "" }); at >= 0 {
+		c.note("the cluster state is saved there too, with the key of repository %s", all[at].Name)
+		return all[at].StateRecipient, nil
+	}
+	dir, err := os.UserConfigDir()
+	if dir = filepath.Join(dir, "gitopsd"); err != nil || os.MkdirAll(dir, 0o700) != nil { // as for a script without a home
+		if dir, err = os.MkdirTemp("", "gitopsd-"); err != nil {
+			return "", err
+		}
+	}
+	return c.loadStateKey(filepath.Join(dir, "state-key.txt"))
+}
+
 func (c *cli) addRepository(ctx context.Context, spec api.RepositorySpec) error {
 	ctx, cancel := c.limit(ctx, waitLimit)
 	defer cancel()
@@ -122,6 +147,11 @@ func (c *cli) addRepository(ctx context.Context, spec api.RepositorySpec) error 
 		services := slices.Compact(slices.Sorted(maps.Values(*prepared.Absent)))
 		c.note("warning: this replaces a repository that has snapshots; %s lacks the last one of %s. If its disk is "+
 			"not mounted, mount it and run this command again", spec.URL, state.ListSome(services))
+	}
+	if spec.StateRecipient == "" && !spec.NoState {
+		if spec.StateRecipient, err = c.chooseStateKey(ctx, spec.Name); err != nil {
+			c.note("warning: backups will lack the secrets until you add the repository with --state-key-file: %v", err)
+		}
 	}
 	err = c.operate(ctx, api.AddRepository.With(api.Operation{}, spec))
 	if refusal, ok := errors.AsType[*api.Error](err); ok && refusal.Reason == "node.restricted" {

@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"log/slog"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -171,8 +170,7 @@ func watchDirectory(ctx context.Context, dir string) (watch func() bool, event f
 			case <-ctx.Done():
 				return
 			case <-watcher.Events:
-			case err := <-watcher.Errors:
-				slog.Debug("events of the policy directory were lost", "err", err)
+			case <-watcher.Errors: // events were lost, so anything may have changed
 			}
 			select {
 			case changed <- struct{}{}:

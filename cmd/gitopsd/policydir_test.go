@@ -45,8 +45,11 @@ func TestPolicyDirectoryIsWatched(t *testing.T) {
 	until(t, node, "the exemption applies", is(state.DecisionAccepted))
 
 	write("exemptions: [{rule: baseline/capabilities}]\n")
-	wait.Until(t, time.Minute, "the refusal", func() bool { return len(w.notices(nil)) == 1 })
-	if notice := w.notices(nil)[0]; !strings.Contains(notice.Message, "exemptions.yaml:1") || !is(state.DecisionAccepted)(node.View()) {
+	wait.Until(t, time.Minute, "the refusal", func() bool { // an empty file, seen while it is written, is only a note
+		notices := w.notices(node.View())
+		return len(notices) == 1 && notices[0].Severity != api.SeverityInfo
+	})
+	if notice := w.notices(node.View())[0]; !strings.Contains(notice.Message, "exemptions.yaml:1") || !is(state.DecisionAccepted)(node.View()) {
 		t.Errorf("the last valid policy must stay in force: %+v", notice)
 	}
 	if engine, err := o.policy(t.Context()); err != nil || len(engine.Overview().Exemptions) != 1 {

@@ -31,8 +31,8 @@ func (a *acceptance) checkEmptyStarts() []hold {
 				deleted, _ = a.lostVolumes(a.gone)
 				hasDeleted = true
 			}
-			start.HasGate = next.Gated() && start.Found.KeepsFiles && start.Found.InUse != ""
-			isHarmless := isScratchOfJob(start.Data, next.Service(start.Service)) || start.Found.KeepsFiles && !start.HasGate ||
+			isCurrentCopy := start.Found.KeepsFiles && !start.Found.IsRunning
+			isHarmless := isScratchOfJob(start.Data, next.Service(start.Service)) || isCurrentCopy ||
 				a.in.KeepsFiles != nil && a.in.KeepsFiles(start.Change)
 			if isHarmless && !slices.Contains(deleted, data.CopyKey(start.Data)) {
 				continue
@@ -50,6 +50,11 @@ func MountChanges(v *state.View, b *manifest.Bundle, stacks []*manifest.Stack) (
 			changes = append(changes, start.Change)
 		}
 		changes = append(changes, removedSeeds(v, stack)...)
+		for _, edit := range changedWorkCopies(v, stack) {
+			if v.Format >= state.EditsFormat {
+				changes = append(changes, edit.change)
+			}
+		}
 	}
 	return changes
 }

@@ -37,16 +37,13 @@ func (a *acceptance) checkSecondReplicas() []hold {
 		had := data.Stored(a.v, old.Declarations, old.Spec, nil)
 		for _, m := range data.Mounts(next.Declarations, next.Spec, nil) {
 			hasSeveralWriters := isScaled || m.Remote // each node has its own local data
-			if hasSeveralWriters && isCommonData(m) && slices.ContainsFunc(had, m.Overlaps) {
+			if hasSeveralWriters && m.IsCommon() && slices.ContainsFunc(had, m.Overlaps) {
 				paths = append(paths, m.Target)
 			}
 		}
 		return paths
 	})
 }
-
-// isCommonData reports whether a mount is guarded data that all of its tasks share.
-func isCommonData(m data.Mount) bool { return m.Kind.Has(manifest.GuardApproval) && !m.IsPerSlot() }
 
 // checkEmptyReplicas holds each stack that adds replicas with their own, empty volumes beside a single one that has
 // data. They share its name, so clients would get that data only some of the time.

@@ -13,26 +13,47 @@ import (
 
 // checkReplacedFiles holds each stack in which the revision does so.
 func (a *acceptance) checkReplacedFiles() []hold {
-	const format = "the commit would replace what the program has written to %s: " +
-		"to keep that, revert the change to the file, or remove the file from Git"
+	const format = "the commit would replace what the program has written to %s: to keep that, commit the edit that " +
+		"`gitopsctl diff` shows, revert the change to the file, or remove the file from Git"
 	return a.holdEach(catalog.DataReplaced, format, func(next *manifest.Stack, found *findings) {
-		stack := lookup.Stack(a.v, next.Name)
-		if stack.Applied == nil {
-			return
-		}
-		for _, written := range volumes.WrittenTo(a.v, next.Name) {
-			if len(written.Binary) == 0 {
-				continue
-			}
-			applied, _ := a.v.Rendered(stack.Applied.Release)
-			was, wasMounted := findWorkCopy(&applied, written.Source)
-			now, isMounted := findWorkCopy(next, written.Source)
-			if wasMounted && isMounted && now.Digest != "" && now.Digest != was.Digest && now.Dir == was.Dir {
-				found.texts = append(found.texts, a.replacedFiles(written, was, now)...)
+		for _, c := range changedWorkCopies(a.v, next) {
+			found.texts = append(found.texts, a.replacedFiles(c, c.written.Binary)...)
+			switch look := a.in.Mounts[c.change]; {
+			case look.NewerFile != "":
+				found.texts = append(found.texts, look.NewerFile)
+			case look.IsUnanswered:
+				found.texts = append(found.texts, a.replacedFiles(c, c.written.Files)...)
 			}
 		}
 		slices.Sort(found.texts)
+		found.texts = slices.Compact(found.texts)
 	})
+}
+
+// changedWorkCopy is a mounted path to which a program has written, and whose files a revision changes.
+type changedWorkCopy struct {
+	written  volumes.WrittenFiles
+	was, now manifest.Mount
+	change   data.MountChange
+}
+
+func changedWorkCopies(v *state.View, next *manifest.Stack) (all []changedWorkCopy) {
+	stack := lookup.Stack(v, next.Name)
+	for _, written := range volumes.WrittenTo(v, next.Name) {
+		if stack.Applied == nil || len(written.Files) == 0 {
+			continue
+		}
+		applied, _ := v.Rendered(stack.Applied.Release)
+		was, wasMounted := findWorkCopy(&applied, written.Source)
+		now, isMounted := findWorkCopy(next, written.Source)
+		if wasMounted && isMounted && now.Digest != "" && now.Digest != was.Digest && now.Dir == was.Dir {
+			change := data.MountChange{
+				Stack: next.Name, Kind: now.VolumeKind(), Volume: next.Name + "/" + now.Source, Committed: now.Digest,
+			}
+			all = append(all, changedWorkCopy{written, was, now, change})
+		}
+	}
+	return all
 }
 
 // checkFormerPaths holds each stack in which the revision replaces a task that has written to the former path of its data.
@@ -50,17 +71,20 @@ func (a *acceptance) checkFormerPaths() []hold {
 	})
 }
 
-// replacedFiles names the written binary files that differ between two versions of a mount.
-func (a *acceptance) replacedFiles(written volumes.WrittenFiles, was, now manifest.Mount) []string {
-	if a.in.ChangedFiles == nil {
-		return []string{written.Source}
+// replacedFiles names those of some written files, given by their IDs, that differ between the two versions.
+func (a *acceptance) replacedFiles(c changedWorkCopy, ids []string) []string {
+	switch {
+	case len(ids) == 0:
+		return nil
+	case a.in.ChangedFiles == nil:
+		return []string{c.written.Source}
 	}
-	changed, err := a.in.ChangedFiles(was, now)
+	changed, err := a.in.ChangedFiles(c.was, c.now)
 	if err != nil {
-		return []string{written.Source}
+		return []string{c.written.Source}
 	}
 	return slices.DeleteFunc(slices.Clone(changed), func(name string) bool {
-		return !slices.Contains(written.Binary, volumes.WrittenFileID(name))
+		return !slices.Contains(ids, volumes.WrittenFileID(name))
 	})
 }
 

@@ -7,51 +7,40 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
-	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // This file holds a stack whose service would run the same program on the same data as another, as after a copy.
-// Sidecars and backup containers have another image, command or path.
-
-// writerKey is equal for the mounts of a service and of its copy.
-type writerKey struct{ data, target, program string }
 
 // writer is a mount of data in a service that is not a job.
 type writer struct {
 	data.User
 	mount data.Mount
-	key   writerKey
+	key   data.WriterKey
 }
 
 func writersOf(user data.User, mounts []data.Mount) (all []writer) {
 	for _, m := range mounts {
-		if !isCommonData(m) || user.Spec.Job() {
-			continue
+		if m.IsCommon() && !user.Spec.Job() {
+			all = append(all, writer{user, m, data.WriterKeyOf(user.Spec, m)})
 		}
-		c := user.Spec.Container(m.Container)
-		key := writerKey{m.ID, m.Target, change.ProgramOf(c)}
-		if change.RunsDatabase(c) { // an option can point it to any path
-			key.target = ""
-		}
-		all = append(all, writer{user, m, key})
 	}
 	return all
 }
 
 // writerIndex has the writers of the cluster before and after the revision.
 type writerIndex struct {
-	deployed map[string][]writer    // by data
-	rendered map[writerKey][]writer // without those that are scaled to 0
+	deployed map[string][]writer         // by data
+	rendered map[data.WriterKey][]writer // without those that are scaled to 0
 }
 
 func (a *acceptance) indexWriters() *writerIndex {
-	index := &writerIndex{map[string][]writer{}, map[writerKey][]writer{}}
+	index := &writerIndex{map[string][]writer{}, map[data.WriterKey][]writer{}}
 	for _, user := range a.revision.DeployedServices() {
 		for _, w := range writersOf(user, data.Stored(a.v, user.Declarations, user.Spec, nil)) {
-			index.deployed[w.key.data] = append(index.deployed[w.key.data], w)
+			index.deployed[w.key.Data] = append(index.deployed[w.key.Data], w)
 		}
 	}
 	for i := range a.in.Bundle.Stacks {
@@ -101,7 +90,7 @@ func (a *acceptance) isNewBesideSingle(w writer, index *writerIndex) bool {
 	tasks := 0
 	isKnownProgram := false
 	usesData := map[string]bool{} // by service
-	for _, old := range index.deployed[w.key.data] {
+	for _, old := range index.deployed[w.key.Data] {
 		isOfOtherMachine := old.Key() != w.Key() && !w.mount.Remote && !a.canShareNode(w.Spec, old.Spec)
 		if isOfOtherMachine {
 			continue
@@ -133,7 +122,7 @@ func (a *acceptance) findRival(w writer, index *writerIndex) string {
 	if at := slices.IndexFunc(index.rendered[w.key], isRival); at >= 0 {
 		return index.rendered[w.key][at].Key()
 	}
-	for _, old := range index.deployed[w.key.data] {
+	for _, old := range index.deployed[w.key.Data] {
 		switch {
 		case old.Stack == w.Stack || !isRival(old):
 		case a.v.Stacks.Ref(old.Stack).Value.Source != a.in.Source:
@@ -194,7 +183,7 @@ func (a *acceptance) followEjections() {
 			ejected, _ := a.v.Rendered(old.Applied.Release)
 			isEjected := func(next manifest.Service) bool {
 				return slices.ContainsFunc(ejected.Services, func(s manifest.Service) bool {
-					return change.ProgramOf(s.Main()) == change.ProgramOf(next.Main())
+					return data.ProgramOf(s.Main()) == data.ProgramOf(next.Main())
 				})
 			}
 			for _, newName := range a.revision.NewNames(old) {

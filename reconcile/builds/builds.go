@@ -297,7 +297,7 @@ func buildPlatform(v *state.View, spec *manifest.Service) (platform string) {
 	cache, best := nodes.NewCache(v), -1
 	for id, e := range v.Nodes.All() {
 		score := 0
-		if spec.MayRunOn(v.NodeName(id)) && manifest.Unmet(constraints, &cache.Get(id).Facts) == nil {
+		if spec.Allows(v.NodeName(id), &cache.Get(id).Facts, constraints) {
 			score += 2
 		}
 		if isLiveServer(&e.Value) {

@@ -39,6 +39,7 @@ const (
 	PlacementLooking        = "placement.looking"
 	PlacementPinned         = "placement.pinned"
 	PlacementSuperseded     = "placement.superseded"
+	PlacementUnfenced       = "placement.unfenced"
 	StandbyAbandoned        = "standby.abandoned"
 	StandbyAvailable        = "standby.available"
 	StandbyBlocked          = "standby.blocked"
@@ -106,6 +107,7 @@ var dataRows = map[string]Row{
 	PlacementLooking:           {Alert: Symptom, Fault: NoFault, EndedBy: ByItself, Class: ClassWaiting},
 	PlacementPinned:            {Alert: Usual},
 	PlacementSuperseded:        {Alert: Usual, Fault: FaultCluster, EndedBy: ByOperator, Class: ClassUnplaced | ClassData},
+	PlacementUnfenced:          {Alert: Silent},
 	StandbyAbandoned:           {Alert: Usual},
 	StandbyAvailable:           {Alert: Usual},
 	StandbyBlocked:             {Alert: Usual},

@@ -135,8 +135,7 @@ func (s Service) locateHostPath(
 
 // leavesBehind reports whether a service has to leave a node, and does not take a host path along.
 func (s Service) leavesBehind(spec *manifest.Service, node, key string) bool {
-	isExcluded := spec.IsConstrained() && !s.nodes.MeetsConstraints(spec, node)
-	return isExcluded && StaysBehind(s.v, s.Stack, *s.plannedCopy(node, key))
+	return s.nodes.Excludes(spec, node) && StaysBehind(s.v, s.Stack, *s.plannedCopy(node, key))
 }
 
 // isCopyOfStack reports whether a node's copy of a host path is the stack's data for a service. It is not if the

@@ -14,6 +14,8 @@ import (
 type Nodes interface {
 	// MeetsConstraints reports whether a node is in the cluster and matches a service's constraints.
 	MeetsConstraints(spec *manifest.Service, node string) bool
+	// Excludes reports whether a service must not run on a node.
+	Excludes(spec *manifest.Service, node string) bool
 	// Hostname returns the value of node.hostname for a node.
 	Hostname(node string) string
 }

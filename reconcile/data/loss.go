@@ -24,10 +24,8 @@ type EmptyStart struct {
 	Found          MountFinding // the result of that look, if the caller has one
 	// OnlyIfNewer marks a change that is harmless unless the old path has newer files than the new one.
 	OnlyIfNewer bool
-	// HasGate marks a copy that is current, but that the service gets only when the gate of its stack opens.
-	HasGate  bool
-	setAside string // the ID of the copy of pruned data
-	isPod    bool
+	setAside    string // the ID of the copy of pruned data
+	isPod       bool
 }
 
 // GetsHostPath reports whether a host path takes the place of the data.
@@ -48,9 +46,11 @@ func (e EmptyStart) Describe(deleted []string) string {
 	case e.Found.NewerFile != "":
 		fate = fmt.Sprintf("it uses %s, where %q is newer than the files in %s; %s",
 			e.Found.InUse, path.Base(e.Found.NewerFile), e.Change.HostPath, e.adviseCopy())
-	case e.HasGate:
-		fate = fmt.Sprintf("it uses %s until the stack's window or approval, when the copy in %s may be out of date; "+
-			"at that time, stop %s and renew the copy", e.Found.InUse, e.Change.HostPath, e.From)
+	case e.Found.KeepsFiles && e.Found.IsRunning:
+		fate = fmt.Sprintf("it still uses %s, so the copy may lack its last writes; %s", e.Found.InUse, e.adviseCopy())
+	case e.Found.IsUnanswered && e.GetsHostPath():
+		fate = fmt.Sprintf("its node has not compared %s with %s in time; approve if the copy is complete",
+			e.Data.Name, e.Change.HostPath)
 	case e.Data.Kind == manifest.MountBind && e.GetsHostPath():
 		fate = "the files of " + e.Data.Name + " were not found in " + e.Change.HostPath + "; move them there and run `gitopsctl sync`"
 	case e.Found.InUse != "" && e.GetsHostPath() && !slices.Contains(deleted, CopyKey(e.Data)):

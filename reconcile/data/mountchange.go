@@ -19,7 +19,8 @@ type MountChange struct {
 	HostPath string `json:"hostPath,omitempty"`
 	// IsNewPGDATA says that the mount stays, and PostgreSQL now looks for its data at Target.
 	IsNewPGDATA bool `json:"isNewPgdata,omitempty"`
-	// Committed is the digest of the files in Git that replace those of a seed. Only a program's edit is then lost.
+	// Committed is the digest of the files in Git that replace those of a seed or a work copy. Only a program's edit is
+	// then lost.
 	Committed string `json:"committed,omitempty"`
 }
 
@@ -27,9 +28,12 @@ type MountChange struct {
 type MountFinding struct {
 	KeepsFiles bool   `json:"keepsFiles,omitempty"` // no files are left behind
 	InUse      string `json:"inUse,omitempty"`      // the path on the node that the service has now
-	// NewerFile is the newest file there that was written after the files at the new host path. For a seed, it is one
+	// NewerFile is the newest file there that was written after the files at the new host path. With Committed, it is one
 	// that a program has edited.
 	NewerFile string `json:"newerFile,omitempty"`
+	// IsRunning is set if the service could write while its files were compared, and IsUnanswered if they were not.
+	IsRunning    bool `json:"-"`
+	IsUnanswered bool `json:"-"`
 }
 
 func describeChange(next User, now *manifest.Container, m writtenMount, target string) MountChange {

@@ -70,6 +70,9 @@ type Mount struct {
 // IsPerSlot reports whether each replica has its own data.
 func (m Mount) IsPerSlot() bool { return m.anonymous }
 
+// IsCommon reports whether a mount is guarded data that all of its tasks share.
+func (m Mount) IsCommon() bool { return m.Kind.Has(manifest.GuardApproval) && !m.IsPerSlot() }
+
 func (m Mount) isExclusive() bool { return m.anonymous || m.declared }
 
 // Overlaps reports whether two mounts are the same data, or one contains the other.

@@ -45,9 +45,11 @@ func (l *Locator) firstWritten(nodes []string, key string) *state.Volume {
 
 // Stored is [Mounts] without the work copies to which nothing was written.
 func Stored(v *state.View, stack *manifest.Stack, spec *manifest.Service, imageVolumes map[string][]string) []Mount {
-	return slices.DeleteFunc(Mounts(stack, spec, imageVolumes), func(m Mount) bool {
-		return m.Kind == manifest.DataWorkCopy && WrittenCopy(v, m.workCopy) == nil
-	})
+	return slices.DeleteFunc(Mounts(stack, spec, imageVolumes), func(m Mount) bool { return !m.isStored(v) })
+}
+
+func (m Mount) isStored(v *state.View) bool {
+	return m.Kind != manifest.DataWorkCopy || WrittenCopy(v, m.workCopy) != nil
 }
 
 // MaxReplicas returns how many tasks a replicated service has, or can be scaled to.
@@ -57,6 +59,11 @@ func MaxReplicas(spec *manifest.Service) int {
 	}
 	_, most := spec.Autoscale.Bounds()
 	return most
+}
+
+// HasOneReplica reports whether a service that is no job has at most one task.
+func HasOneReplica(spec *manifest.Service) bool {
+	return !spec.IsGlobal() && !spec.Job() && MaxReplicas(spec) <= 1
 }
 
 // workCopyKeys returns the home keys of the work copies that tie a slot to a node.

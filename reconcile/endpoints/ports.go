@@ -10,6 +10,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/imagecheck"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
+	"github.com/gitopsd/gitopsd/reconcile/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -66,9 +67,12 @@ func Ports(svc *state.Service, spec *manifest.Service) []manifest.Port {
 // Publish returns the ports that a node opens. Each port is in at most one publication.
 func Publish(v *state.View, services []Service, node string) []Publication {
 	claims := claimPorts(v, services)
+	self, _ := v.Nodes.Get(node)
 	var out []Publication
 	for _, s := range services {
-		if !s.isPublishing() {
+		isHere := func(t Task) bool { return t.Node == node }
+		isForeign := self.Value.OutsidePool && !slices.ContainsFunc(s.Tasks, isHere) && nodes.NewCache(v).Excludes(s.Manifest, node)
+		if !s.isPublishing() || isForeign {
 			continue
 		}
 		var mesh, nodeLocal []manifest.Port
@@ -79,7 +83,6 @@ func Publish(v *state.View, services []Service, node string) []Publication {
 				nodeLocal = append(nodeLocal, p)
 			}
 		}
-		isHere := func(t Task) bool { return t.Node == node }
 		tasks := Filter(s.Tasks, func(t Task) bool { return isBackend(t) && (isHere(t) || !t.hasSeparateSubnet(v)) })
 		for i := range tasks {
 			tasks[i].failsCheck = tasks[i].failsCheck || s.servesUnchecked(v, tasks[i])

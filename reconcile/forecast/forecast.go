@@ -191,7 +191,7 @@ func stopsEveryTask(v *state.View, step plan.Step, stack *manifest.Stack, next *
 	case action == plan.ActUpdate:
 		return next.Replicas == 0 && next.Autoscale == nil && !next.IsGlobal()
 	}
-	scope := data.ExclusionOf(v.FindSpec, stack, next, []rollout.Slot{{Tasks: tasks}}).Scope
+	scope := data.ExclusionOf(v, stack, next, []rollout.Slot{{Tasks: tasks}}).Scope
 	startsFirst := next.Update.StartFirst || next.BlueGreen != nil || next.AddsCanaryTask()
 	switch {
 	case scope == rollout.ExcludeService:

@@ -346,7 +346,7 @@ func describeReplicas(s *manifest.Service, replicas int) string {
 // strategy that exclusive data forces.
 func describeSafeUpdate(v *state.View, stack *manifest.Stack, spec *manifest.Service, replicas int) string {
 	tasks := deployment.TasksOf(v, state.ServiceKey(stack.Name, spec.Name))
-	e := data.ExclusionOf(v.FindSpec, stack, spec, []rollout.Slot{{Tasks: tasks}})
+	e := data.ExclusionOf(v, stack, spec, []rollout.Slot{{Tasks: tasks}})
 	requested := describeStrategy(spec, replicas)
 	if e.Mount.Target == "" {
 		return requested

@@ -74,7 +74,7 @@ func (s *Service) Choose(r Request) Choice {
 }
 
 func (c *chooser) choose() Choice {
-	isHomeExcluded := c.View.Nodes.Has(c.Home) && c.Spec.IsConstrained() && !c.Nodes.MeetsConstraints(c.Spec, c.Home)
+	isHomeExcluded := c.View.Nodes.Has(c.Home) && c.Nodes.Excludes(c.Spec, c.Home)
 	isFree := len(c.Paths)+len(c.Hardware) == 0 && !c.Stays()
 	if isFree && !isHomeExcluded && len(c.Linked) == 0 {
 		return Choice{}

@@ -68,7 +68,10 @@ func DeployedBefore(v *state.View, c *state.Copy) (state.Outcome, bool) {
 		rel, exists := v.Releases.Get(o.Release)
 		hash := rel.Value.Services[service] // a deployment leaves out a stopped service
 		hasRun := hash == "" || c.Images[service] == "" || strings.HasPrefix(c.Images[service], imagesOf(v.ServiceSpec(hash)))
-		if o.Started.Before(c.Created) && exists && (c.IsInterim || hasRun) {
+		if c.Release != "" {
+			hasRun = o.Release == c.Release
+		}
+		if o.Started.Before(c.Created) && exists && (hasRun || c.IsInterim && c.Release == "") {
 			return o, true
 		}
 	}

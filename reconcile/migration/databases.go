@@ -1,10 +1,12 @@
 package migration
 
 import (
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/discovery"
 	"github.com/gitopsd/gitopsd/reconcile/images"
@@ -88,7 +90,7 @@ func OtherWriters(v *state.View, database string) string {
 	for key, e := range v.Services.All() {
 		other := v.ServiceSpec(e.Value.Target)
 		isForeign := lookup.StackName(key) != lookup.StackName(database)
-		if isForeign && change.SharesNetwork(other, server) && canSee(v, other, server) && !IsPlainProxy(other) {
+		if isForeign && change.SharesNetwork(other, server) && canSee(v, other, server) && !data.IsPlainProxy(other) {
 			neighbors = append(neighbors, key)
 		}
 	}
@@ -119,10 +121,43 @@ func ForeignClients(v *state.View, database string) (keys []string) {
 
 // MigratableDatabases returns the keys of the databases that a new image of a service may migrate.
 func MigratableDatabases(v *state.View, stack string, client *manifest.Service) []string {
-	if IsPlainProxy(client) {
+	if data.IsPlainProxy(client) {
 		return nil
 	}
 	return DatabasesOf(v, stack, client)
+}
+
+var inMemoryImage = regexp.MustCompile(`redis|valkey|keydb|dragonfly`)
+
+// KeepsDataInMemory reports whether a database is Redis, or one like it.
+func KeepsDataInMemory(v *state.View, key string) bool {
+	for id := range v.TasksOf(key) {
+		if sockets := lookup.Report(v, id).Sockets; sockets != nil && slices.Contains(sockets.Open, "6379/tcp") {
+			return true
+		}
+	}
+	return inMemoryImage.MatchString(v.ServiceSpec(lookup.Service(v, key).Target).Main().Image)
+}
+
+// OwnDatabases returns the keys of the databases that count as the data of a service. It has none if it declares that
+// two of its versions may use them.
+func OwnDatabases(v *state.View, stack string, client *manifest.Service) []string {
+	_, isPreview := state.ParentSource(lookup.Stack(v, stack).Source)
+	overlaps := !data.HasOneReplica(client) || client.Update.StartFirst || len(client.Canary) > 0 || client.BlueGreen != nil
+	awaitsJob := slices.ContainsFunc(client.DependsOn, func(d manifest.Dependency) bool { return d.Condition == manifest.Completed })
+	if isPreview || overlaps || client.Update.FailureAction != "" || awaitsJob || len(images.AwaitedJobs(v, stack, client.Name)) > 0 {
+		return nil
+	}
+	return slices.DeleteFunc(MigratableDatabases(v, stack, client), func(key string) bool { return KeepsDataInMemory(v, key) })
+}
+
+// SoleDatabases is [OwnDatabases] for a task that has no files of its own.
+func SoleDatabases(v *state.View, t *state.Task) []string {
+	spec := v.FindSpec(t.Spec)
+	if spec == nil || len(ownFiles(v, t, spec)) > 0 {
+		return nil
+	}
+	return OwnDatabases(v, t.Stack, spec)
 }
 
 // canSee reports whether a service reaches another one with which it shares a network.
@@ -160,7 +195,7 @@ func IsDatabase(v *state.View, key string, spec *manifest.Service) bool {
 			return true
 		}
 	}
-	return len(spec.Containers) > 0 && !spec.Job() && change.RunsDatabase(spec.Main())
+	return len(spec.Containers) > 0 && !spec.Job() && data.RunsDatabase(spec.Main())
 }
 
 func hasReferrer(v *state.View, stack string, server *manifest.Service) bool {

@@ -30,7 +30,7 @@ func hasStarted(t *rollout.Task) bool {
 }
 
 // MayHaveMigrated reports whether an image other than the stable one has run on the local data of
-// a service.
+// a service, or on its database.
 func MayHaveMigrated(v *state.View, key string, svc *state.Service) bool {
 	if svc.Migrated || svc.Stable == svc.Target {
 		return svc.Migrated
@@ -86,22 +86,33 @@ func stableSince(stack *state.Stack) time.Time {
 // oldVersion is a spec that has run in a stack.
 type oldVersion struct{ stack, hash string }
 
-// ranNewImageOnData reports whether a task has run, on local data, an image that the old spec lacks.
+// ranNewImageOnData reports whether a task has run an image that the old spec lacks, on local data or on a database of
+// both.
 func ranNewImageOnData(v *state.View, t state.Task, old oldVersion) bool {
-	spec, r := v.Specs.Ref(t.Spec), v.Reports.Ref(t.ID)
+	return ranNewImageOnFiles(v, t, old) || ranNewImageOnDatabase(v, t, old)
+}
+
+func mayHaveRun(v *state.View, t state.Task) bool {
 	mayRunUnseen := t.IsAuthorized && (nodes.IsAbsent(v, t.Node) || nodes.IsUnheard(v, t.Node))
-	if spec == nil || r == nil || !mayRunUnseen && !hasStarted(&rollout.Task{Task: t, Report: r.Value}) {
-		return false
-	}
-	if IsPlainProxy(&spec.Value.Service) {
-		return false
-	}
-	for _, m := range data.Stored(v, data.StackOfTask(v, &t), &spec.Value.Service, r.Value.Volumes) {
-		if m.Kind.Has(manifest.GuardMigration) && hasNewImage(v, t, spec.Value.Service.Container(m.Container), old) {
-			return true
-		}
-	}
-	return false
+	return v.Specs.Has(t.Spec) && v.Reports.Has(t.ID) && (mayRunUnseen || HasStarted(v, t))
+}
+
+func ranNewImageOnFiles(v *state.View, t state.Task, old oldVersion) bool {
+	spec := v.ServiceSpec(t.Spec)
+	isNew := func(m data.Mount) bool { return hasNewImage(v, t, spec.Container(m.Container), old) }
+	return mayHaveRun(v, t) && !data.IsPlainProxy(spec) && slices.ContainsFunc(ownFiles(v, &t, spec), isNew)
+}
+
+func ranNewImageOnDatabase(v *state.View, t state.Task, old oldVersion) bool {
+	spec := v.ServiceSpec(t.Spec)
+	wasUsed := func(key string) bool { return slices.Contains(DatabasesOf(v, old.stack, v.ServiceSpec(old.hash)), key) }
+	return mayHaveRun(v, t) && hasNewImage(v, t, spec.Main(), old) && slices.ContainsFunc(OwnDatabases(v, t.Stack, spec), wasUsed)
+}
+
+// ownFiles returns the mounts of a task whose data a new image may migrate.
+func ownFiles(v *state.View, t *state.Task, spec *manifest.Service) []data.Mount {
+	mounts := data.Stored(v, data.StackOfTask(v, t), spec, lookup.Report(v, t.ID).Volumes)
+	return slices.DeleteFunc(mounts, func(m data.Mount) bool { return !m.Kind.Has(manifest.GuardMigration) })
 }
 
 // hasNewImage reports whether a container of a task has an image that the old spec lacks.
@@ -119,7 +130,7 @@ func hasNewImage(v *state.View, t state.Task, c *manifest.Container, old oldVers
 // than the stable version. The data is its own or that of a service that it may use.
 func dataAtRisk(v *state.View, t state.Task, stable string) string {
 	spec := v.FindSpec(t.Spec)
-	if spec == nil || t.Spec == stable || IsPlainProxy(spec) {
+	if spec == nil || t.Spec == stable || data.IsPlainProxy(spec) {
 		return ""
 	}
 	old := v.ServiceSpec(stable)
@@ -277,18 +288,21 @@ func NotRolledBack(why state.Reason, command string) state.Reason {
 
 func notRolledBack(why state.Reason) state.Reason {
 	why.Cause.Code = cmp.Or(why.Cause.Code, CauseMigrated)
-	why.Message += "; not rolled back, because the new image may have migrated local data"
+	why.Message += "; not rolled back, because the new image may have migrated its data"
 	return why
 }
 
 // MigratedSince describes the data that a service's new image may have migrated since an old spec, or returns "".
 func MigratedSince(v *state.View, key, oldHash string) string {
 	for _, t := range v.TasksOf(key) {
-		if ranNewImageOnData(v, t.Value, oldVersion{t.Value.Stack, oldHash}) {
+		if ranNewImageOnFiles(v, t.Value, oldVersion{t.Value.Stack, oldHash}) {
 			return "local data"
 		}
 		if what := dataAtRisk(v, t.Value, oldHash); what != "" && hasAnyNewImage(v, t.Value, oldHash) {
 			return what
+		}
+		if ranNewImageOnDatabase(v, t.Value, oldVersion{t.Value.Stack, oldHash}) { // in another stack
+			return "its database"
 		}
 	}
 	return ""
@@ -297,11 +311,16 @@ func MigratedSince(v *state.View, key, oldHash string) string {
 // HasMigratedPredecessor reports whether a service has run a new image on the data of a removed one, as happens after
 // a rename.
 func HasMigratedPredecessor(d change.Deployment, next *manifest.Service) bool {
-	for _, old := range d.DataPredecessors(next) {
-		for _, e := range d.View.TasksOf(state.ServiceKey(d.Stack.Name, next.Name)) {
-			if ranNewImageOnData(d.View, e.Value, oldVersion{old.Stack, old.Hash}) {
-				return true
-			}
+	for _, e := range d.View.TasksOf(state.ServiceKey(d.Stack.Name, next.Name)) {
+		onFiles := func(old change.Predecessor) bool {
+			return ranNewImageOnFiles(d.View, e.Value, oldVersion{old.Stack, old.Hash})
+		}
+		onDatabase := func(old data.User) bool {
+			was := oldVersion{old.Stack, d.Stable.Services[old.Spec.Name]}
+			return data.RepositoryOf(old.Spec) == data.RepositoryOf(next) && ranNewImageOnDatabase(d.View, e.Value, was)
+		}
+		if slices.ContainsFunc(d.DataPredecessors(next), onFiles) || slices.ContainsFunc(d.Removed(), onDatabase) {
+			return true
 		}
 	}
 	return false

@@ -47,7 +47,7 @@ func NeededUndo(v *state.View, key string, svc *state.Service) *state.Undo {
 // its node watches it. Otherwise it returns "".
 func SoleMigrator(v *state.View, key, oldHash string) string {
 	started := slices.DeleteFunc(deployment.TasksOf(v, key), func(t rollout.Task) bool { return t.Spec == oldHash || !hasStarted(&t) })
-	if len(started) != 1 || !hasExclusiveCheckpoint(v, &started[0].Task) {
+	if len(started) != 1 || !hasExclusiveCheckpoint(v, &started[0].Task) && len(SoleDatabases(v, &started[0].Task)) == 0 {
 		return ""
 	}
 	return started[0].ID
@@ -133,6 +133,12 @@ func currentCheckpoint(v *state.View, stack string) []state.Copy {
 	return slices.DeleteFunc(state.CopiesOf(v, stack), func(c state.Copy) bool {
 		return c.Kind != state.CopyCheckpoint || !c.Created.Equal(started)
 	})
+}
+
+// IsCodeOnly reports whether an undo has found nothing to restore.
+func IsCodeOnly(v *state.View, stack string, undo state.Undo) bool {
+	isOwn := func(c state.Copy) bool { return c.Task == undo.Task && !c.IsIndirect }
+	return !undo.WithDatabases && !slices.ContainsFunc(state.CopiesOf(v, stack), isOwn)
 }
 
 // DescribeSetAside returns the end of the message about an undo: the files of host paths that it has set aside, some of

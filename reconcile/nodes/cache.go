@@ -50,6 +50,7 @@ func (c *Cache) Get(id string) *schedule.Node {
 		Platform:     e.Value.Platform,
 		Labels:       e.Value.Labels,
 		EngineLabels: e.Value.EngineLabels,
+		OutsidePool:  e.Value.OutsidePool,
 	}
 	n.Barred = c.barredStacks(team.Node{Name: n.Name, Facts: &n.Facts})
 	if e.Value.Stuck != "" || IsUnheard(c.v, id) {
@@ -91,6 +92,12 @@ func (c *Cache) MeetsConstraints(spec *manifest.Service, node string) bool {
 	return schedule.TermsOf(spec, nil).Unfit(&active) == ""
 }
 
+// Excludes is the opposite of [Cache.MeetsConstraints], except that a service without constraints excludes no removed node.
+func (c *Cache) Excludes(spec *manifest.Service, node string) bool {
+	n := c.Get(node)
+	return (spec.IsConstrained() || n != nil && n.OutsidePool) && !c.MeetsConstraints(spec, node)
+}
+
 // Hostname returns the value of node.hostname for a node.
 func (c *Cache) Hostname(id string) string {
 	if n := c.Get(id); n != nil {
@@ -103,7 +110,7 @@ func (c *Cache) Hostname(id string) string {
 func (c *Cache) MatchingNodes(spec *manifest.Service) (out []string) {
 	constraints, _ := manifest.ParseConstraints(spec.Placement.Constraints) // validated when it was rendered
 	for id := range c.v.Nodes.All() {
-		if spec.MayRunOn(c.v.NodeName(id)) && manifest.Unmet(constraints, &c.Get(id).Facts) == nil {
+		if spec.Allows(c.v.NodeName(id), &c.Get(id).Facts, constraints) {
 			out = append(out, id)
 		}
 	}
@@ -266,7 +273,7 @@ func MayDisplace(n *schedule.Node, spec *manifest.Service) bool {
 	if n == nil || n.Availability == schedule.Gone {
 		return false
 	}
-	return n.Availability != schedule.Active || spec.IsConstrained()
+	return n.Availability != schedule.Active || spec.IsConstrained() || n.OutsidePool
 }
 
 // TeamNodes returns the nodes as the limits of a source see them, by ID.

@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/data"
-	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -40,11 +39,11 @@ func writersOf(spec *manifest.Service, vol state.Volume) (writers []state.HoldWr
 	for i := range spec.Containers {
 		c := &spec.Containers[i]
 		for _, m := range c.Mounts {
-			if change.RunsDatabase(c) {
+			if data.RunsDatabase(c) {
 				m.Target = ""
 			}
 			if m.Kind == manifest.MountBind && vol.Kind == m.Kind && m.Source == vol.Name && !m.ReadOnly {
-				program := manifest.Hash([]string{change.ProgramOf(c), m.Target})[:16]
+				program := manifest.Hash([]string{data.ProgramOf(c), m.Target})[:16]
 				writers = append(writers, state.HoldWriter{Node: vol.Node, Path: vol.Name, Program: program})
 			}
 		}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/lease"
 	"github.com/gitopsd/gitopsd/reconcile/machine"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
@@ -15,7 +16,7 @@ import (
 )
 
 // ConfirmGone returns the change that releases a held node's tasks for rescheduling, and a message
-// for the user. The item is empty if the node is not held.
+// for the user. The item is empty if nothing waits for that.
 func ConfirmGone(v *state.View, id string) (item state.Item, message string, err error) {
 	e, known := v.Nodes.Get(id)
 	switch {
@@ -24,7 +25,7 @@ func ConfirmGone(v *state.View, id string) (item state.Item, message string, err
 	case e.Value.Gone == nil:
 		return nil, "", fmt.Errorf("%s is reachable: to move its tasks, run `gitopsctl node drain %s`",
 			v.NodeName(id), v.NodeName(id))
-	case !e.Value.Gone.Held:
+	case !e.Value.Gone.Held && (e.Value.Gone.Confirmed || !hasUnfencedWriter(v, id)):
 		return nil, fmt.Sprintf("%s needs no confirmation: its tasks are already rescheduled where possible",
 			v.NodeName(id)), nil
 	}
@@ -106,4 +107,13 @@ func RemoveNode(v *state.View, id string, force bool, now plan.Now) (item state.
 			"copy, or you give it up with `gitopsctl volume forget %s`%s", state.Count(len(data), "volume"), manifest.ShellWord(firstKey), restore)
 	}
 	return state.Item{state.Delete[state.Node](id, e.Version), state.Put(id, was.Version, out)}, message, nil
+}
+
+func hasUnfencedWriter(v *state.View, node string) bool {
+	for _, e := range v.Tasks.All() {
+		if e.Value.Node == node && data.UnfencedMountOfTask(v, &e.Value) != "" {
+			return true
+		}
+	}
+	return false
 }

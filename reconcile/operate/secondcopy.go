@@ -9,7 +9,6 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/data"
-	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -69,7 +68,7 @@ func findDataUsers(v *state.View, t *state.Task, stored []data.Mount) (users []d
 		if other.Node != t.Node || converge.IsOneOff(other) || report.Value.HasEnded() || otherSpec == nil {
 			continue
 		}
-		isTwin := change.RepositoryOf(otherSpec) == change.RepositoryOf(spec) &&
+		isTwin := data.RepositoryOf(otherSpec) == data.RepositoryOf(spec) &&
 			slices.ContainsFunc(data.Mounts(data.StackOfTask(v, other), otherSpec, nil), isShared)
 		if other.Key() == t.Key() || isTwin {
 			users = append(users, dataUser{other.Key(), otherSpec, report.Value.Running()})

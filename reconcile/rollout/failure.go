@@ -183,7 +183,8 @@ func (m *machine) checkTask(t *Task) (state.Reason, bool) {
 	if !t.Done.IsZero() {
 		return state.Reason{}, false
 	}
-	if t.Desired == state.DesiredRun && !t.Report.Ready() && !m.awaitsImage(t) && m.isOverdue(t) {
+	awaitsRival := t.Report.Reason.ID == catalog.VolumeInUse
+	if t.Desired == state.DesiredRun && !t.Report.Ready() && !m.awaitsImage(t) && !awaitsRival && m.isOverdue(t) {
 		why := t.blame(catalog.RolloutDeadline, fmt.Sprintf(" did not become healthy within %s (progressDeadline)", m.policy.Deadline))
 		if t.Report.Reason.Message != "" {
 			why.Message += ": "

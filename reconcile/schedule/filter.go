@@ -92,9 +92,9 @@ var filters = [...]filter{
 			return n.Availability != Active && !(d.stays && n.Availability == Paused)
 		},
 		func(_ *demand, n *node) string { return n.name() + " " + n.Availability.describe() }},
-	{"constraint", func(d *demand) bool { return d.spec.IsConstrained() },
+	{"constraint", always,
 		func(d *demand, n *node) bool {
-			return d.parseErr != nil || !d.spec.MayRunOn(n.name()) || manifest.Unmet(d.constraints, &n.Facts) != nil
+			return d.parseErr != nil || !d.spec.Allows(n.name(), &n.Facts, d.constraints)
 		},
 		func(d *demand, n *node) string {
 			if d.parseErr != nil {
@@ -104,6 +104,9 @@ var filters = [...]filter{
 				return fmt.Sprintf("its stack is listed for node %s, not for %s", d.spec.Node, n.name())
 			}
 			c := manifest.Unmet(d.constraints, &n.Facts)
+			if c == nil {
+				return "the restricted worker " + n.name() + " takes only services that select it by name or node label"
+			}
 			if has := c.Of(&n.Facts); has != "" {
 				return fmt.Sprintf("requires %s, but %s has %s", c, n.name(), has)
 			}

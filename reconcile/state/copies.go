@@ -45,12 +45,14 @@ type Copy struct {
 	LeftOut []string `json:"leftOut,omitempty"` // relative paths
 	// Images has, by service, the images that last used the data.
 	Images map[string]string `json:"images,omitempty"`
+	// Release is the one that had those images before a checkpoint. Without it, IsInterim is only a guess.
+	Release string `json:"release,omitempty" since:"15"`
 
 	// Task is the one whose start a checkpoint preceded.
 	Task string `json:"task,omitempty"`
 	// IsIndirect marks the data of a database that the task uses over the network.
 	IsIndirect bool `json:"indirect,omitempty"`
-	// IsInterim marks data that Images may not have worked with, or that they left for older ones.
+	// IsInterim marks data on which Images were not seen to work, or that they left for older ones.
 	IsInterim bool `json:"interim,omitempty"`
 	// IsExclusive is set while only Task has used the data since, and its node watches for clients.
 	IsExclusive bool `json:"exclusive,omitempty"`

@@ -19,15 +19,20 @@ package state
 //	12 polled sites, local stops, jobs before a refresh
 //	13 refreshes as releases, weighted routes, image checks of jobs
 //	14 incidents, checks of commits, ejected stacks, settings of sources
-//	15 unreleased: missing inputs, the programs of ejected stacks
+//	15 unreleased: missing inputs, the programs of ejected stacks, workers outside the pool, the releases of checkpoints
 const Format = 15
 
 // OldestPeerFormat is the oldest log format whose agents may run beside this build. While the log is older, the leader
 // waits for them to be upgraded. Stored data of every format still opens.
 const OldestPeerFormat = 14
 
-// InputsFormat is the first log format with [Stack.Lacks].
-const InputsFormat = 15
+// Each of these is the first log format with what its comment names.
+const (
+	InputsFormat = 15 // [Stack.Lacks]
+	PoolFormat   = 15 // [Node.OutsidePool]
+	EditsFormat  = 15 // nodes that tell a program's edits from what it writes when it is deployed
+	ProofFormat  = 15 // [Copy.Release] and [Stack.Proven]
+)
 
 // A node also runs under an older leader, so its worker and its status still ask for these formats. Each is the first
 // with what its comment names.

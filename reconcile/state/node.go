@@ -79,6 +79,8 @@ type Node struct {
 	Gone        *Gone        `json:"gone,omitempty"`        // nil while it is reachable
 	// Restricted marks a worker that may only report on its own tasks and read status. Format 5.
 	Restricted bool `json:"restricted,omitempty"`
+	// OutsidePool marks a restricted worker that gets only the services that select it, and no default backup.
+	OutsidePool bool `json:"outsidePool,omitempty" since:"15"`
 	// Unreachable lists the IDs of the nodes that this node cannot reach over the overlay, sorted. Format 5.
 	Unreachable []string `json:"unreachable,omitempty"`
 	// StuckCause is the code for Stuck; see [Node.StuckBy].

@@ -200,6 +200,8 @@ type Token struct {
 	UsedAt  time.Time `json:"usedAt,omitzero"`   // wall time
 	// Restricted makes the joining node a restricted worker. Format 5.
 	Restricted bool `json:"restricted,omitempty"`
+	// OutsidePool becomes [Node.OutsidePool].
+	OutsidePool bool `json:"outsidePool,omitempty" since:"15"`
 }
 
 // Removed is a node that was taken out of the cluster, by its id. Its certificate is refused until

@@ -116,6 +116,10 @@ type Service struct {
 	Review *Review `json:"review,omitempty" since:"14"`
 	// LastDownSeconds is how long the latest rollout of Target has left it without a ready task, or zero if unknown.
 	LastDownSeconds int `json:"lastDownSeconds,omitempty" since:"14"`
+	// Sharers has the keys of the services that wrote to its data when it left Git, including its own.
+	Sharers []string `json:"sharers,omitempty" since:"15"`
+	// IsUndone is set while a job runs again because a restore has undone its work. What awaits it stays stopped.
+	IsUndone bool `json:"undone,omitempty" since:"15"`
 }
 
 // Review is the analysis of a service that has got new values without its steps. Its lists have the metrics of all steps.
@@ -167,7 +171,8 @@ func (s *Service) Equal(o *Service) bool {
 		slices.Equal(s.Withheld, o.Withheld) && s.AwaitsCaller == o.AwaitsCaller && s.Probation.equal(o.Probation) &&
 		s.WaivedCheck == o.WaivedCheck && slices.Equal(s.AcceptedPorts, o.AcceptedPorts) && s.MayMigrate == o.MayMigrate &&
 		s.SkipsSteps == o.SkipsSteps && s.FormerStable == o.FormerStable && s.Placed == o.Placed &&
-		s.FailedStable == o.FailedStable && equalPointees(s.Review, o.Review) && s.LastDownSeconds == o.LastDownSeconds
+		s.FailedStable == o.FailedStable && equalPointees(s.Review, o.Review) && s.LastDownSeconds == o.LastDownSeconds &&
+		slices.Equal(s.Sharers, o.Sharers) && s.IsUndone == o.IsUndone
 }
 
 // IsAsleep reports whether the service is scaled to zero until its next request. A new target wakes it, so that the

@@ -160,6 +160,8 @@ type Stack struct {
 	Denial *Reason `json:"denial,omitempty" since:"14"`
 	// Lacks has the inputs without which the newest accepted release starts. They hold no later one.
 	Lacks []manifest.MissingInput `json:"lacks,omitempty" since:"15"`
+	// Proven has the log time at which each service was seen to work on data that newer images had used before it.
+	Proven map[string]time.Time `json:"proven,omitempty" since:"15"`
 	// ImageUsers has the default user of each image that policy has read for the wanted, applied and stable
 	// releases. The key is the digest, followed by the platform if the container names one.
 	ImageUsers map[string]string `json:"imageUsers,omitempty" since:"14"`

@@ -86,6 +86,10 @@ func (w writer) service(s *Service) writer {
 	w = w.numberIfSet("placed", s.Placed)
 	w = w.textIfSet("failedStable", s.FailedStable).valueIfSet("review", s.Review != nil, s.Review)
 	w = w.numberIfSet("lastDownSeconds", s.LastDownSeconds)
+	if len(s.Sharers) > 0 {
+		w = w.key("sharers").value(s.Sharers)
+	}
+	w = w.valueIfSet("undone", s.IsUndone, true)
 	return append(w, '}')
 }
 

@@ -75,7 +75,7 @@ func findUpdates(v *state.View, s *state.Stack, rel *state.Release) (all []Updat
 		if u.From != u.To || u.ToDigest != "" {
 			u.addCheckpoint(v, s.Name, old, v.ServiceSpec(svc.Target))
 		}
-		if !u.Checkpoint.IsZero() {
+		if !u.Checkpoint.IsZero() && !migration.KeepsDataInMemory(v, key) { // a site may take orders without its cache
 			u.addClients(v, s.Name, rel)
 		}
 		all = append(all, u)

@@ -66,7 +66,7 @@ func overlaps(svc *manifest.Service) bool {
 func (l Limits) matchingNodes(svc *manifest.Service, nodes []Node) (n int) {
 	constraints, _ := manifest.ParseConstraints(svc.Placement.Constraints) // validated on rendering
 	for _, node := range nodes {
-		if svc.MayRunOn(node.Name) && l.AllowsNode(node.Name, node.Facts) && manifest.Unmet(constraints, node.Facts) == nil {
+		if svc.Allows(node.Name, node.Facts, constraints) && l.AllowsNode(node.Name, node.Facts) {
 			n++
 		}
 	}

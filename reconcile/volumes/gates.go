@@ -1,8 +1,12 @@
 package volumes
 
 import (
+	"cmp"
+	"slices"
+
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -26,33 +30,77 @@ type LocalTask struct {
 	Active bool
 	// Ended is set if the task is complete, failed or gone.
 	Ended bool
+	// HasRun is set if a container of the task has started before.
+	HasRun bool
 }
 
-// DataGates returns, by task ID, why tasks of one node must not start: another task of the same
-// service holds their exclusive data. Of two tasks that could both start, the older one may.
+// DataGates returns, by task ID, why tasks of one node must not start: another task of the same service holds their
+// exclusive data, or [change.RivalTarget] applies. Of two tasks that could both start, the older one may.
 func DataGates(v *state.View, tasks []LocalTask) map[string]state.Reason {
 	var gates map[string]state.Reason
 	for _, t := range tasks {
 		if t.Active || t.Task.Desired != state.DesiredRun {
 			continue
 		}
-		for _, other := range tasks {
-			sameService := other.Task.Stack == t.Task.Stack && other.Task.Service == t.Task.Service
-			hasPrecedence := other.Task.Gen < t.Task.Gen && other.Task.Desired == state.DesiredRun && !other.Ended
-			if holds := other.Active || hasPrecedence; !sameService || !holds {
-				continue
+		if why := cmp.Or(gateInService(v, t, tasks), gateOfRival(v, t, tasks)); why.ID != "" {
+			if gates == nil {
+				gates = map[string]state.Reason{}
 			}
-			if target, ok := dataConflict(v, other, t); ok {
-				if gates == nil {
-					gates = map[string]state.Reason{}
-				}
-				gates[t.Task.ID] = plan.Reasonf(catalog.TaskDataAwaited, "waiting for %s to release %s",
-					other.Task.ID, target)
-				break
-			}
+			gates[t.Task.ID] = why
 		}
 	}
 	return gates
+}
+
+func (t LocalTask) mayStart() bool { return t.Task.Desired == state.DesiredRun && !t.Ended }
+
+func (t LocalTask) isSibling(other LocalTask) bool {
+	return other.Task.Stack == t.Task.Stack && other.Task.Service == t.Task.Service && other.Task.ID != t.Task.ID
+}
+
+func gateInService(v *state.View, t LocalTask, tasks []LocalTask) state.Reason {
+	for _, other := range tasks {
+		if holds := other.Active || other.Task.Gen < t.Task.Gen && other.mayStart(); !holds || !t.isSibling(other) {
+			continue
+		}
+		if target, ok := dataConflict(v, other, t); ok {
+			return plan.Reasonf(catalog.TaskDataAwaited, "waiting for %s to release %s", other.Task.ID, target)
+		}
+	}
+	return state.Reason{}
+}
+
+// isNewcomer reports whether a task has never run, and fills an empty slot of a service that is not on the node.
+func (t LocalTask) isNewcomer(tasks []LocalTask) bool {
+	fillsEmptySlot := t.Task.Why.ID == catalog.TaskMissing && t.Task.Backup == ""
+	return fillsEmptySlot && !t.Active && !t.HasRun && t.Task.Done.IsZero() && !slices.ContainsFunc(tasks, t.isSibling)
+}
+
+// gateOfRival holds only a newcomer, so that a reboot starts all that ran. A task that is down keeps its claim, and
+// so does a prepared successor.
+func gateOfRival(v *state.View, t LocalTask, tasks []LocalTask) state.Reason {
+	if !t.isNewcomer(tasks) {
+		return state.Reason{}
+	}
+	for _, other := range tasks {
+		target := change.RivalTarget(v, t.Task, other.Task)
+		if target == "" {
+			continue
+		}
+		isOlder := cmp.Or(other.Task.Made.Compare(t.Task.Made), cmp.Compare(other.Task.ID, t.Task.ID)) < 0
+		hasClaim := other.Task.Desired != state.DesiredStop && !other.Ended && !other.isNewcomer(tasks)
+		if other.Active || hasClaim || other.mayStart() && isOlder {
+			return ExplainRival(other.Task, target)
+		}
+	}
+	return state.Reason{}
+}
+
+// ExplainRival says why a task waits for another one.
+func ExplainRival(other *state.Task, target string) state.Reason {
+	return plan.Reasonf(catalog.VolumeInUse, "%s now uses the data mounted at %s", other.Key(), target).
+		Advise("run `gitopsctl stop %s` to return the data to this service, and keep it stopped: two writers damage data",
+			other.Key())
 }
 
 // dataConflict returns the container path of data that two tasks of a service must not share.
@@ -68,7 +116,7 @@ func dataConflict(v *state.View, old, next LocalTask) (string, bool) {
 	}
 	var e data.Exclusion
 	stack := data.StackOfTask(v, next.Task)
-	e.Add(data.Mounts(stack, old.Spec, old.Volumes), data.Mounts(stack, next.Spec, next.Volumes), next.Spec)
+	e.Add(v, data.Mounts(stack, old.Spec, old.Volumes), data.Mounts(stack, next.Spec, next.Volumes), next.Spec)
 	if sameSlot {
 		return e.Mount.Target, e.Scope != rollout.ExcludeNone
 	}

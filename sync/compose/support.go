@@ -88,7 +88,7 @@ var supportTable = []support{
 	{"services.*.deploy.rollback_config", works, "parallelism delay failure_action monitor max_failure_ratio order", ""},
 	{"services.*.deploy.update_config", works, "parallelism delay failure_action monitor max_failure_ratio order",
 		"failure_action defaults to rollback, " +
-			"or to pause without a stable revision or after a new image ran on local data"},
+			"or to pause without a stable revision or after a new image ran on local data or its database"},
 	{"services.*.develop", idle, "", "it only affects `docker compose watch`"},
 	{"services.*.device_cgroup_rules", works, "", ""},
 	{"services.*.devices", works, "[].source [].target [].permissions", "host device files and CDI names"},

@@ -1,6 +1,9 @@
 package manifest
 
-import "cmp"
+import (
+	"cmp"
+	"slices"
+)
 
 // This file defines what it means that gitops.yaml lists a stack for a node. Any listed stack is placed on its node.
 // A listed Compose stack is also isolated there, as under Docker, and that node is called its machine.
@@ -35,6 +38,16 @@ func machineOf(node string, isClusterWide bool) string {
 
 // MayRunOn reports whether the service is unlisted, or listed for the node of this name. Its constraints apply too.
 func (s *Service) MayRunOn(nodeName string) bool { return s.Node == "" || s.Node == nodeName }
+
+// Allows reports whether the service, which has the given constraints, may run on a node. One outside the pool must be
+// selected by its name or by a label that an admin has given it.
+func (s *Service) Allows(nodeName string, f *Facts, constraints []Constraint) bool {
+	selects := func(c Constraint) bool {
+		return !c.negated && (c.attr == nodeID || c.attr == nodeHostname || c.attr == nodeLabel)
+	}
+	isOffered := !f.OutsidePool || s.Node != "" || slices.ContainsFunc(constraints, selects)
+	return isOffered && s.MayRunOn(nodeName) && Unmet(constraints, f) == nil
+}
 
 // IsConstrained reports whether a listing or a constraint limits the nodes of the service.
 func (s *Service) IsConstrained() bool { return s.Node != "" || len(s.Placement.Constraints) > 0 }

@@ -49,6 +49,7 @@ type Facts struct {
 	Platform     string // os/arch[/variant]
 	Labels       map[string]string
 	EngineLabels map[string]string
+	OutsidePool  bool // it runs only the services that select it; see [Service.Allows]
 }
 
 type attribute int

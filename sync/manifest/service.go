@@ -241,8 +241,10 @@ type Disconnect string
 
 // The disconnect policies.
 const (
-	KeepReplacement Disconnect = ""              // "keep-replacement"
-	KeepOriginal    Disconnect = "keep-original" // once it is healthy again
+	KeepReplacement Disconnect = ""
+	// AlwaysReplace is KeepReplacement as a declaration, which also covers a single writer of shared storage.
+	AlwaysReplace Disconnect = "keep-replacement"
+	KeepOriginal  Disconnect = "keep-original" // once it is healthy again
 )
 
 // ContainerFiles is what a restart does with the writable layers of a task's containers.

@@ -25,7 +25,7 @@ func (v *validator) checkUpdatePolicies(s *Service) {
 
 // checkStartFirst warns about local data that an old and a new task would write at the same time.
 func (v *validator) checkStartFirst(s *Service) {
-	overlaps := (s.Update.StartFirst || s.Rollback.StartFirst) && !s.Single()
+	overlaps := (s.Update.StartFirst || s.Rollback.StartFirst) && !s.Single() && (s.IsGlobal() || s.maxTasks() > 1)
 	if !overlaps || s.ShareData || s.Job() {
 		return
 	}

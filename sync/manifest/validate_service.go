@@ -104,7 +104,7 @@ func (v *validator) checkJob(s *Service) {
 	never(s.JobLimit.Parallelism > 0, "runs one task; remove parallelism")
 	never(s.Exclusive && v.stack.standbyOwner(s) == nil,
 		"is never rescheduled; remove exclusive (concurrency: forbid prevents overlapping runs)")
-	never(s.Disconnect != KeepReplacement, "is not replaced when its node is lost; remove disconnect")
+	never(s.Disconnect == KeepOriginal, "is not replaced when its node is lost; remove disconnect")
 	never(s.Stateful, "has no stable slots; remove stateful")
 	never(s.FixedAddress(), "cannot have a fixed address, because finished runs keep theirs; remove ipv4_address")
 }
@@ -113,7 +113,7 @@ func (v *validator) checkJob(s *Service) {
 func (v *validator) checkNodeLoss(s *Service) {
 	global := s.Mode == Global || s.Mode == GlobalJob
 	at := s.Name + ".disconnect"
-	if s.Disconnect != KeepReplacement && global {
+	if s.Disconnect == KeepOriginal && global {
 		v.report("disconnect", s.Name, at,
 			"tasks of mode %s are never replaced on another node; remove disconnect", s.Mode)
 	}
@@ -124,7 +124,7 @@ func (v *validator) checkNodeLoss(s *Service) {
 	if global {
 		v.report("exclusive", s.Name, at, "exclusive does not apply to mode %s; remove exclusive", s.Mode)
 	}
-	if s.Disconnect != KeepReplacement {
+	if s.Disconnect == KeepOriginal {
 		v.report("exclusive", s.Name, at,
 			"an exclusive task is killed before it is replaced, so it cannot be kept; remove disconnect")
 	}

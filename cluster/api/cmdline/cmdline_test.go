@@ -3,6 +3,7 @@ package cmdline
 import (
 	"os/exec"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 
@@ -32,7 +33,7 @@ func checkFields[Spec any](t *testing.T, command func(Spec) Command, except stri
 			value.SetInt(7)
 		}
 		with := command(spec).String()
-		if with == without && field.Name != except {
+		if with == without && !slices.Contains(strings.Fields(except), field.Name) {
 			t.Errorf("%s lacks %s", with, field.Name)
 		}
 		if field.Type == reflect.TypeFor[api.Word]() && strings.Contains(with, "marker") {
@@ -45,7 +46,7 @@ func TestCommandsHaveEverySettingAndNoCredential(t *testing.T) {
 	checkFields(t, NotifyAdd, "URL")
 	checkFields(t, HookSet, "URL")
 	checkFields(t, StoreSet, "")
-	checkFields(t, RepositoryAdd, "AbsentSnapshots")
+	checkFields(t, RepositoryAdd, "AbsentSnapshots NoState")
 }
 
 func TestWarnOfDropped(t *testing.T) {

@@ -60,7 +60,7 @@ func notices(v *state.View) (out []api.Notice) {
 	for _, split := range volumes.Splits(v) {
 		out = append(out, api.Notice{Stack: split.Stack, Reason: split.Reason})
 	}
-	return slices.Concat(out, layerNotices(v), scratchNotices(v), formerPathNotices(v))
+	return slices.Concat(out, layerNotices(v), scratchNotices(v), formerPathNotices(v), unfencedNotices(v))
 }
 
 // choose runs in the decision loop, so that no task is placed on a copy while it is being rejected.

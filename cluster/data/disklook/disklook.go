@@ -58,10 +58,11 @@ func Ask(
 			host.Logger.Warn("failed to inspect changed mounts", "node", v.NodeName(a.ID), "err", a.Err)
 		}
 		for i, change := range own[a.ID] {
-			var found data.MountFinding
+			found := data.MountFinding{IsUnanswered: true}
 			if i < len(a.Value) {
 				found = a.Value[i]
 			}
+			found.IsRunning = found.InUse != "" && hasWriter(v, a.ID, change)
 			found.InUse = clip.Marked(found.InUse, maxPath)
 			found.NewerFile = clip.Marked(found.NewerFile, maxPath)
 			if other, isKnown := findings[change]; !isKnown || isWorse(found, other) {
@@ -72,10 +73,26 @@ func Ask(
 	return findings
 }
 
+// hasWriter reports whether a task on a node can write to the data of a change, under any name of its service.
+func hasWriter(v *state.View, node string, change data.MountChange) bool {
+	key := state.ServiceKey(change.Stack, change.Service)
+	_, tasks := volumes.Users(v, state.VolumeKey(node, change.Kind, change.Volume))
+	return slices.ContainsFunc(tasks, func(id string) bool {
+		t, _ := v.Tasks.Get(id)
+		report, _ := v.Reports.Get(id)
+		spec := v.ServiceSpec(t.Value.Spec)
+		isOwn := t.Value.Key() == key || !v.Services.Has(key)
+		return isOwn && !report.Value.HasEnded() && !spec.Job()
+	})
+}
+
 // isWorse orders the findings of several nodes, so that the result does not depend on which answers first.
 func isWorse(a, b data.MountFinding) bool {
 	if a.KeepsFiles != b.KeepsFiles {
 		return b.KeepsFiles
+	}
+	if a.IsRunning != b.IsRunning {
+		return a.IsRunning
 	}
 	return cmp.Or(cmp.Compare(a.NewerFile, b.NewerFile), cmp.Compare(a.InUse, b.InUse)) > 0
 }
@@ -138,11 +155,18 @@ func stacksWithNewMounts(v *state.View, b *manifest.Bundle, reviews map[string]a
 			svc, _ := v.Services.Get(state.ServiceKey(stack.Name, next.Name))
 			return !slices.EqualFunc(v.ServiceSpec(svc.Value.Target).Containers, next.Containers, isSame)
 		})
-		if isChanged && !reviews[stack.Name].Deny {
+		if (isChanged || hasWrittenFiles(v, stack.Name)) && !reviews[stack.Name].Deny {
 			stacks = append(stacks, stack)
 		}
 	}
 	return stacks
+}
+
+func hasWrittenFiles(v *state.View, stack string) bool {
+	for range volumes.WrittenTo(v, stack) {
+		return true
+	}
+	return false
 }
 
 // inspect compares the files of changed mounts on this node.
@@ -171,6 +195,10 @@ func inspect(ctx context.Context, host feature.Host, in api.MountChanges) ([]dat
 func inspectChange(ctx context.Context, host feature.Host, source string, change data.MountChange) data.MountFinding {
 	v := host.View()
 	e, _ := v.Volumes.Get(state.VolumeKey(host.ID, change.Kind, change.Volume))
+	if change.Committed != "" && change.Kind.IsWorkCopy() {
+		edit, err := host.Worker.FindDiscardedEdit(ctx, e.Value, change.Committed)
+		return data.MountFinding{KeepsFiles: err == nil && edit == "", NewerFile: edit}
+	}
 	if change.Committed != "" {
 		return inspectSeed(ctx, host, e.Value, change.Committed)
 	}
@@ -246,6 +274,8 @@ func compareFiles(ctx context.Context, old, next string, hadFiles bool) (found d
 	case err != nil:
 	case next == "":
 		found.KeepsFiles = !hasFiles
+	case hasFiles && hostpath.IsSame(old, next): // one is a link to the other
+		found.KeepsFiles = true
 	case hasFiles:
 		hasCopies, newer := hostpath.Compare(ctx, next, old)
 		found = data.MountFinding{KeepsFiles: hasCopies && newer == "", InUse: old, NewerFile: newer}

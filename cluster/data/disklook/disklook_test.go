@@ -1,6 +1,7 @@
 package disklook
 
 import (
+	"errors"
 	"fmt"
 	"io/fs"
 	"os"
@@ -17,6 +18,12 @@ func TestKeepsFiles(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Chdir(dir)
+	if err := errors.Join(os.WriteFile("copy/db", nil, 0o600), os.Symlink("data", "link")); err != nil { // after its original
+		t.Fatal(err)
+	}
+	if found := compareFiles(t.Context(), "data", "link", true); !found.KeepsFiles || found.InUse != "" {
+		t.Errorf("a link counts as a copy: %+v", found)
+	}
 	for change, want := range map[[2]string]bool{
 		{"data", "copy"}: true, {"gone", "data"}: true, {"empty", "typo"}: true, {"empty", ""}: true,
 		{"parent", "parent/inner"}: true, {"data/db", "copy/db"}: true,
@@ -42,9 +49,9 @@ func TestCopyThatIsOlderThanTheOriginal(t *testing.T) {
 		"copied after a stop":      {tree{"db": {time.Hour, "a"}}, tree{"db": {time.Hour, "a"}}, ""},
 		"copied without its times": {tree{"db": {time.Hour, "a"}}, tree{"db": {0, "a"}}, ""},
 		"copied with rounded times": {
-			tree{"db": {time.Hour, "a"}}, tree{"db": {time.Hour + 1900*time.Millisecond, "a"}}, "",
+			tree{"db": {time.Hour - 1900*time.Millisecond, "a"}}, tree{"db": {time.Hour, "a"}}, "",
 		},
-		"copied without an old file": {tree{"db": {0, "a"}, "cache": {time.Hour, ""}}, tree{"db": {0, "a"}}, ""},
+		"overwritten a moment after an exact copy": {tree{"db": {0, "b"}}, tree{"db": {time.Second + 1, "a"}}, "db"},
 		"written since": {
 			tree{"a": {time.Minute, "b"}, "db": {0, "b"}, "z": {time.Minute, "b"}},
 			tree{"a": {time.Hour, "a"}, "db": {time.Hour, "a"}, "z": {time.Hour, "a"}}, "db",
@@ -59,10 +66,10 @@ func TestCopyThatIsOlderThanTheOriginal(t *testing.T) {
 			tree{"db": {time.Minute, "b"}, "conf": {time.Hour, "a"}}, tree{"db": {time.Hour, "a"}, "conf": {0, "b"}}, "db",
 		},
 	} {
-		now := time.Now()
+		now := time.Now().Truncate(time.Second)
 		write := func(files tree) string {
 			dir := t.TempDir()
-			for i := range 20 { // so that a file more or less is within the share that may be missing
+			for i := range 20 {
 				files[fmt.Sprint("photo", i)] = file{24 * time.Hour, "same"}
 			}
 			for name, f := range files {
@@ -85,5 +92,24 @@ func TestCopyThatIsOlderThanTheOriginal(t *testing.T) {
 		if got.NewerFile != want || got.KeepsFiles != (want == "") || got.InUse != old {
 			t.Errorf("%s: got %+v, want the newer file %q", name, got, want)
 		}
+	}
+}
+
+func TestEveryFileOfACopyIsCompared(t *testing.T) {
+	old, next := t.TempDir(), t.TempDir()
+	for i := range 10_001 {
+		name := fmt.Sprintf("photo%05d", i)
+		if err := errors.Join(os.WriteFile(filepath.Join(old, name), nil, 0o600), os.Link(filepath.Join(old, name), filepath.Join(next, name))); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if !compareFiles(t.Context(), old, next, true).KeepsFiles {
+		t.Error("a complete copy is refused")
+	}
+	if err := os.Remove(filepath.Join(next, "photo10000")); err != nil {
+		t.Fatal(err)
+	}
+	if compareFiles(t.Context(), old, next, true).KeepsFiles {
+		t.Error("a copy without the last file is accepted")
 	}
 }

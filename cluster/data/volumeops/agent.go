@@ -179,7 +179,7 @@ func (j *job) perform(ctx context.Context) (err error) {
 	if j.op.IsDecided() && len(j.op.Lost) > 0 && j.op.Lost[0].Node == j.ID {
 		return j.handleLostData(ctx)
 	}
-	if err := j.checkUndo(ctx); err != nil {
+	if err := j.checkUndo(ctx); err != nil || j.op.IsOnlyProof() {
 		return err
 	}
 	if err := cmp.Or(j.checkDisks(), j.checkNeeds(ctx)); err != nil {

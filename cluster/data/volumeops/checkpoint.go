@@ -118,6 +118,9 @@ func (k *keeper) BeforeStart(ctx context.Context, task state.Task, digests map[s
 	request := k.requestFor(task, digests)
 	request.IsFinal = true
 	k.askNodes(ctx, request, min(finalTimeout, k.View().ServiceSpec(task.Spec).Update.Deadline.Std()/2))
+	if k.watchOf(task.ID) == nil { // its databases have no checkpoint on this node
+		k.beginWatch(task.ID, nil, nil, nil, &hostWatch{})
+	}
 	k.noteStart(task)
 	k.returnFiles(ctx, task, pid)
 }

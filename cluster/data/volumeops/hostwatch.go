@@ -23,7 +23,7 @@ type hostWatch struct {
 func (k *keeper) watchHost(task string, stopped []*draft, unit []*database) *hostWatch {
 	v, h := k.View(), &hostWatch{}
 	drafts := slices.DeleteFunc(slices.Clone(stopped), func(d *draft) bool { return d.IsIndirect || d.IsShared })
-	if len(drafts) == 0 {
+	if len(drafts) == 0 && len(unit) == 0 {
 		return h
 	}
 	e, _ := v.Tasks.Get(task)

@@ -45,13 +45,16 @@ func (s *service) addRepository(ctx context.Context, r feature.Request, in api.R
 		changes = append(changes, workflow.AbsentSnapshots.Delete(in.Name, e.Version))
 	}
 	changes = append(changes, forgetSurveys(s.View(), in.Repository)...)
-	in.AbsentSnapshots = nil
+	old, exists := workflow.Repositories.Get(s.View(), in.Name)
+	if !in.NoState {
+		in.StateRecipient = cmp.Or(in.StateRecipient, old.Value.StateRecipient)
+	}
+	in.AbsentSnapshots, in.NoState = nil, false
 	sealed, err := s.Secrets.SealJSON(secretPrefix+in.Name, in)
 	if err != nil {
 		return api.Result{}, err
 	}
 	message := "saved repository " + in.Name + "; keep its password outside the cluster"
-	old, exists := workflow.Repositories.Get(s.View(), in.Name)
 	if old.Value.StateRecipient != "" && in.StateRecipient == "" {
 		message += "; the cluster state is no longer backed up there"
 	}

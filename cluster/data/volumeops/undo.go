@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"io/fs"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"slices"
@@ -48,6 +49,10 @@ type watch struct {
 	others []string
 	unit   []*database
 	host   *hostWatch
+	// databases has the keys of those that are all the data of the task. Their addresses count as members, even if they
+	// are not in the unit.
+	databases []string
+	addresses []netip.Addr
 
 	withholding sync.Mutex
 	withheld    string // describes the rules in force
@@ -85,7 +90,8 @@ func (k *keeper) watchOf(task string) *watch {
 func (k *keeper) watchDatabases(task string, targets []workflow.CheckpointTarget, drafts []*draft) (unit []*database) {
 	v, nets := k.View(), k.Worker.TaskNetwork()
 	e, _ := v.Tasks.Get(task)
-	if nets == nil || !slices.ContainsFunc(drafts, func(d *draft) bool { return !d.IsIndirect }) {
+	hasFiles := slices.ContainsFunc(drafts, func(d *draft) bool { return !d.IsIndirect })
+	if nets == nil || !hasFiles && len(databasesToWatch(v, e.Value)) == 0 {
 		return nil
 	}
 	for _, member := range workflow.UnitOf(v, e.Value, targets) {
@@ -109,24 +115,38 @@ func (k *keeper) watchDatabases(task string, targets []workflow.CheckpointTarget
 	return unit
 }
 
+// databasesToWatch returns those of a task without files that is the first to bring them a new image.
+func databasesToWatch(v *state.View, t state.Task) []string {
+	svc, _ := v.Services.Get(t.Key())
+	if svc.Value.Migrated || svc.Value.Stable == "" || t.Spec == svc.Value.Stable {
+		return nil
+	}
+	return migration.SoleDatabases(v, &t)
+}
+
 // beginWatch marks the drafts that only a task and its unit use as exclusive, if all its other effects can be observed.
 func (k *keeper) beginWatch(task string, drafts, stopped []*draft, unit []*database, host *hostWatch) {
 	v, nets := k.View(), k.Worker.TaskNetwork()
 	e, _ := v.Tasks.Get(task)
 	spec := v.ServiceSpec(e.Value.Spec)
 	w := &watch{observed: observed{task: e.Value}, since: time.Now().Add(-clockTick), host: host}
-	isObservable := nets != nil && spec.NetworkMode != "host" && workflow.SharedStorageOf(v, e.Value.Stack, spec) == ""
-	if !w.sort(drafts, stopped) || !isObservable || spec.Job() {
+	w.databases = databasesToWatch(v, e.Value)
+	hasSharedStorage := workflow.SharedStorageOf(v, e.Value.Stack, spec) != ""
+	isRestorable := w.sort(drafts, stopped) && !hasSharedStorage
+	isObservable := nets != nil && spec.NetworkMode != "host" && e.Value.Node == k.ID && !spec.Job()
+	if !isObservable || !isRestorable && len(w.databases) == 0 {
 		return
 	}
-	var members []state.Task
+	members := workflow.TasksOf(v, w.databases)
 	for _, db := range unit {
-		if !slices.ContainsFunc(db.drafts, func(d *draft) bool { return d.Skipped != "" || d.hadSocket || len(d.LeftOut) > 0 }) {
+		isPartial := func(d *draft) bool { return d.Skipped != "" || d.hadSocket || len(d.LeftOut) > 0 }
+		if !slices.ContainsFunc(db.drafts, isPartial) && !hasSharedStorage {
 			w.unit = append(w.unit, db)
 			members = append(members, db.task)
 		}
 	}
-	if err := nets.WatchUnit(task, workflow.AddressesOf(v, true, members...), false); err != nil {
+	w.addresses = workflow.AddressesOf(v, true, members...)
+	if err := nets.WatchUnit(task, w.addresses, false); err != nil {
 		k.Logger.Warn("cannot watch for clients; a failure will not be undone automatically", "task", task, "err", err)
 		return
 	}
@@ -251,12 +271,12 @@ func (j *job) checkUndo(ctx context.Context) error {
 	undo, _ := state.Undos.Get(j.View(), j.op.Undoes)
 	w := j.keeper.watchOf(undo.Value.Task)
 	if w == nil {
-		return errors.New("the agent has restarted, and cannot tell whether a client has reached the new version")
+		return errors.New(explainUnwatched(j.View(), undo.Value.Task))
 	}
 	ctx, cancel := context.WithTimeout(ctx, finalTimeout)
 	defer cancel()
 	parts := w.parts(undo.Value.WithDatabases)
-	if len(parts) != len(j.op.Parts) {
+	if len(parts) != len(j.op.Parts) && !j.op.IsOnlyProof() {
 		w.object("a part of its checkpoint was deleted")
 	}
 	if slices.ContainsFunc(parts, func(d *draft) bool { return mayHaveSocket(ctx, d.place) }) {
@@ -278,13 +298,55 @@ func (j *job) checkUndo(ctx context.Context) error {
 	return j.checkContact(ctx, w, undo.Value.WithDatabases)
 }
 
+func explainUnwatched(v *state.View, task string) string {
+	if t, _ := v.Tasks.Get(task); len(migration.SoleDatabases(v, &t.Value)) > 0 {
+		return "its node cannot tell whether the new version has used its database"
+	}
+	return "the agent has restarted, and cannot tell whether a client has reached the new version"
+}
+
+// mayHideDatabase reports whether a call of a server outside the unit may have reached one of the task's databases.
+func (w *watch) mayHideDatabase(v *state.View) bool {
+	isUncounted := func(addr netip.Addr) bool { return !slices.Contains(w.addresses, addr) }
+	return len(w.databases) == 0 || slices.ContainsFunc(workflow.TasksOf(v, w.databases), func(t state.Task) bool {
+		spec := v.ServiceSpec(t.Spec)
+		return len(spec.Ports) > 0 || spec.NetworkMode != "" || slices.ContainsFunc(workflow.AddressesOf(v, true, t), isUncounted)
+	})
+}
+
+// checkCompanions returns an error unless the other tasks of the new image are known to have left a task's databases alone.
+func (k *keeper) checkCompanions(w *watch) error {
+	v := k.View()
+	for _, key := range workflow.Companions(v, w.task, w.databases) {
+		isClean := slices.ContainsFunc(workflow.TasksOf(v, []string{key}), func(t state.Task) bool {
+			other := k.watchOf(t.ID)
+			if other == nil {
+				return false
+			}
+			contact := k.contactOf(&other.observed, false)
+			return !contact.Members && !(contact.Servers && other.mayHideDatabase(v))
+		})
+		if !isClean {
+			return errors.New(key + ", which has the same image, may have used its database")
+		}
+	}
+	return nil
+}
+
 // checkContact returns an error unless nothing outside a task's unit has reached it, or it has changed no data.
 func (j *job) checkContact(ctx context.Context, w *watch, withDatabases bool) error {
 	hasStopped := j.op.Phase == workflow.Swapping
 	socket := findMountedSocket(ctx, j.View(), j.cfg.DataRoot, w.task)
+	isOutsideUnit := func(key string) bool {
+		return !slices.ContainsFunc(w.unit, func(db *database) bool { return db.task.Key() == key })
+	}
 	switch contact := j.keeper.contactOf(&w.observed, hasStopped); {
+	case contact.Members && slices.ContainsFunc(w.databases, isOutsideUnit):
+		key := w.databases[slices.IndexFunc(w.databases, isOutsideUnit)]
+		return errors.New("it has used its database " + key + ", which cannot go back with it")
 	case contact.Others || socket != "":
-		mayHaveMigratedServer := (contact.Servers || socket != "") && !workflow.IsProxy(j.View(), w.task)
+		mayHaveCalled := contact.Servers && w.mayHideDatabase(j.View())
+		mayHaveMigratedServer := (mayHaveCalled || socket != "") && !workflow.IsProxy(j.View(), w.task)
 		if withDatabases || contact.Members || mayHaveMigratedServer || slices.ContainsFunc(w.drafts, hasChanged(ctx)) {
 			return errors.New(cmp.Or(socket, objectionContact))
 		}
@@ -307,7 +369,7 @@ func (j *job) checkContact(ctx context.Context, w *watch, withDatabases bool) er
 			return errors.New(workflow.RefusalNeedsDatabases)
 		}
 	}
-	return nil
+	return j.keeper.checkCompanions(w)
 }
 
 // hasIdleClient reports whether a task outside the unit is connected to a database. A stop would cut it off, and the

@@ -44,7 +44,7 @@ func (k *keeper) withhold(v *state.View, w *watch) bool {
 	ports, admitted := workflow.WithheldPorts(v, w.task)
 	addresses := workflow.AddressesOf(v, false, admitted...)
 	rules := fmt.Sprint(ports, addresses)
-	if len(ports) == 0 || k.contactOf(&w.observed, false).Others {
+	if len(ports) == 0 || len(w.parts(true)) == 0 || k.contactOf(&w.observed, false).Others {
 		ports, rules = nil, ""
 	}
 	if rules == w.withheld && (rules == "" || time.Now().Before(w.renewAt)) {

@@ -435,7 +435,9 @@ func (h history) next(now plan.Now, after time.Time) time.Time {
 func (p *planner) startBeforeUpdate(name string) {
 	stack, _ := applied(p.v, name)
 	gate, awaited := volumes.AwaitedGate(p.v, *stack)
-	isSame := func(op *Operation) bool { return !op.IsDecided() || op.Gate.Started.Equal(gate.Started) }
+	isSame := func(op *Operation) bool {
+		return op.Kind == Backup && (!op.IsDecided() || op.Gate.Started.Equal(gate.Started))
+	}
 	if !awaited || !p.mayRetry(p.latest(name, Update, isSame)) {
 		return
 	}
@@ -535,7 +537,7 @@ func (h *history) addResults(op *Operation, service string, current []Part) (add
 	maps.DeleteFunc(h.Results, func(replica string, _ api.BackupResult) bool {
 		return !slices.ContainsFunc(current, func(p Part) bool {
 			isState := replica == ClusterState && p.Policy.ClusterState
-			if p.Policy.Default { // another service may accompany it next time
+			if p.Policy.Default || !p.Policy.ClusterState { // another service may accompany it next time
 				isState = replica == ClusterState && op.Parts[0].Replica == ClusterState
 			}
 			return p.Service == service && (p.Replica == replica || isState)

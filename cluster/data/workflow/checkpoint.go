@@ -47,7 +47,9 @@ func CheckpointFor(v *state.View, t state.Task, digests map[string]string) (api.
 	if !isUpdate || !hasCheckpoints(v, stack, spec) || converge.IsOneOff(&t) {
 		return request, false
 	}
-	request.IsInterim = meetsBrokenData(v, stack, spec)
+	for _, target := range targetsOf(v, t.Stack, spec) {
+		request.IsInterim = request.IsInterim || migration.IsUnproven(v, stack, state.Keys(lastImages(v, t.Stack, target.Writers)))
+	}
 	if spec.Job() { // whatever its own image, it may migrate for another service
 		before := stableRelease(v, stack)
 		request.Previous = imagesOf(v.ServiceSpec(before.Services[t.Service]))
@@ -84,7 +86,7 @@ func hasNeverWorked(v *state.View, svc *state.Service) bool {
 func hasCheckpoints(v *state.View, stack *state.Stack, spec *manifest.Service) bool {
 	_, isPreview := state.ParentSource(stack.Source)
 	return v.Format >= state.CopiesFormat && !isPreview && !spec.SkipsCheckpoints && spec.Schedule == nil &&
-		!migration.IsPlainProxy(spec)
+		!data.IsPlainProxy(spec)
 }
 
 func stableRelease(v *state.View, stack *state.Stack) *state.Release {
@@ -127,7 +129,7 @@ func CheckpointTargets(v *state.View, request api.CheckpointRequest) (targets []
 	t := e.Value
 	stack, _ := applied(v, t.Stack)
 	spec := v.ServiceSpec(t.Spec)
-	isInterim := request.IsInterim || downgradeTo(v, t.Stack, spec) != nil
+	isInterim := request.IsInterim || migration.IsOlderImage(v, t.Stack, spec, request.Previous)
 	isUpdatedDatabase := func(key string) bool { return isSharedDatabase(v, key) && isBeingUpdated(v, key) }
 	for _, target := range targetsOf(v, t.Stack, spec) {
 		isOwn := target.Volume.Node == t.Node && volumes.MountsVolume(t, spec, target.Volume)
@@ -144,24 +146,12 @@ func CheckpointTargets(v *state.View, request api.CheckpointRequest) (targets []
 		if request.Previous != "" {
 			target.Images[t.Service] = request.Previous
 		}
+		if o, isKnown := migration.DeployedBefore(v, &target.Copy); isKnown && v.Format >= state.ProofFormat {
+			target.Release = o.Release
+		}
 		targets = append(targets, target)
 	}
 	return targets
-}
-
-// downgradeTo returns the checkpoint of the images of a spec if they are older than the service's deployed ones, or nil.
-// They are newer if the service has left the deployed ones before it left them.
-func downgradeTo(v *state.View, stack string, spec *manifest.Service) *state.Copy {
-	svc, _ := v.Services.Get(state.ServiceKey(stack, spec.Name))
-	next := migration.CheckpointLeftBy(v, stack, spec)
-	deployed := imagesOf(v.ServiceSpec(svc.Value.Stable))
-	wasLeftEarlier := func(c state.Copy) bool {
-		return c.Kind == state.CopyCheckpoint && !c.IsInterim && c.Images[spec.Name] == deployed && c.Created.Before(next.Created)
-	}
-	if next == nil || deployed != imagesOf(spec) && slices.ContainsFunc(state.CopiesOf(v, stack), wasLeftEarlier) {
-		return nil
-	}
-	return next
 }
 
 func isSharedDatabase(v *state.View, key string) bool {
@@ -176,7 +166,8 @@ func isBeingUpdated(v *state.View, key string) bool {
 	return svc.Value.Step != state.StepDone || svc.Value.Target != rel.Services[name] && svc.Value.Bad != rel.Services[name]
 }
 
-// lastImages returns the deployed images of some services of a stack, and of their clients.
+// lastImages returns the deployed images of some services of a stack, and of their clients. For one whose new image has
+// started already, as when its own checkpoint has failed, it returns that.
 func lastImages(v *state.View, name string, writers []string) map[string]string {
 	images := map[string]string{}
 	isWriter := func(key string) bool { return slices.Contains(writers, key) }
@@ -185,6 +176,12 @@ func lastImages(v *state.View, name string, writers []string) map[string]string 
 		hash := svc.Value.Stable
 		if m.spec.Job() {
 			hash = stableRelease(v, m.stack).Services[m.spec.Name]
+		}
+		isOfDeployment := func(t state.Task) bool {
+			return t.Spec == svc.Value.Target && !t.Made.Before(m.stack.Outcome.Started) && migration.HasStarted(v, t)
+		}
+		if hash != "" && slices.ContainsFunc(TasksOf(v, []string{m.key()}), isOfDeployment) {
+			hash = svc.Value.Target
 		}
 		if hash != "" && (isWriter(m.key()) || slices.ContainsFunc(migration.DatabasesOf(v, name, m.spec), isWriter)) {
 			images[m.spec.Name] = imagesOf(v.ServiceSpec(hash))

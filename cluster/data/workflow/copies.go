@@ -50,6 +50,9 @@ func (p *planner) planUndo(op Operation, e state.Entry[state.Undo]) state.Change
 			op.Parts = append(op.Parts, CopyPart(p.v, &c))
 		}
 	}
+	if !undo.WithDatabases && len(migration.SoleDatabases(p.v, &task.Value)) > 0 { // its node only gives the proof
+		op.Parts = []Part{{Node: task.Value.Node, Copy: op.ID, Snapshot: Snapshot{ReplacesNothing: true}}}
+	}
 	if len(op.Parts) == 0 {
 		undo.Refusal = "its checkpoint was deleted"
 		return state.Undos.Put(op.Undoes, e.Version, undo)
@@ -98,6 +101,9 @@ func recordUndo(v *state.View, op *Operation) (item state.Item) {
 	}
 	return append(item, state.Undos.Put(op.Undoes, e.Version, e.Value))
 }
+
+// IsOnlyProof reports whether an undo has no data to restore, provided that its task has used no database.
+func (op *Operation) IsOnlyProof() bool { return op.Undoes != "" && len(op.volumes()) == 0 }
 
 // hostFiles counts the new and changed files of host paths that a restore has set aside.
 func (op *Operation) hostFiles() (count int) {
@@ -156,18 +162,6 @@ func PlanCopyRestore(v *state.View, selected []state.Copy) (op Operation, record
 	return op, records, nil
 }
 
-// lastBump returns the deployment that ran before the newest checkpoint of a version that worked, unless a later update
-// has only a snapshot.
-func lastBump(v *state.View, stack *state.Stack) (state.Outcome, bool) {
-	all := slices.DeleteFunc(state.CopiesOf(v, stack.Name), func(c state.Copy) bool { return c.Kind != state.CopyCheckpoint })
-	at := slices.IndexFunc(all, func(c state.Copy) bool { return !c.IsInterim })
-	isLater := func(point state.Entry[Operation]) bool { return point.Value.Gate.Started.After(all[0].Created) }
-	if at < 0 || slices.ContainsFunc(sorted(v, points, stack.Name+"/"), isLater) {
-		return state.Outcome{}, false
-	}
-	return migration.DeployedBefore(v, &all[at])
-}
-
 // rollbackCommandFor returns the command that restores a checkpoint, or "" if that would refuse.
 func rollbackCommandFor(v *state.View, c *state.Copy) string {
 	o, found := migration.DeployedBefore(v, c)
@@ -186,25 +180,21 @@ func rollbackCommandFor(v *state.View, c *state.Copy) string {
 }
 
 // copiesFor returns, for each volume, the data that the images of an earlier deployment last wrote. It ignores copies
-// from before that deployment, because the data has needed no checkpoint since.
-func copiesFor(v *state.View, stack *state.Stack, target state.Outcome) (found []state.Copy) {
-	since := target.Started
-	for _, o := range stack.History {
-		if o.Revision == target.Revision && cmp.Or(o.Working, o.Release) == target.Release { // a rollback repeats an entry
-			since = o.Started
-		}
-	}
+// from before that deployment, because the data has needed no checkpoint since. A named checkpoint comes first.
+func copiesFor(v *state.View, stack *state.Stack, target state.Outcome, named *state.Copy) (found []state.Copy) {
+	since := firstStart(stack, target)
 	rel, _ := v.Releases.Get(target.Release)
 	current := targetImages(v, stack.Name)
 	seen := map[string]bool{}
 	all := slices.DeleteFunc(state.CopiesOf(v, stack.Name), func(c state.Copy) bool { return len(c.Images) == 0 }) // as of a container
 	proven := slices.DeleteFunc(slices.Clone(all), func(c state.Copy) bool { return c.IsInterim })
-	for _, c := range append(proven, all...) {
+	chosen := slices.DeleteFunc(slices.Clone(all), func(c state.Copy) bool { return named == nil || c.ID != named.ID })
+	for _, c := range slices.Concat(chosen, proven, all) {
 		isMatch := hasImages(v, &rel.Value, c.Images) && c.Created.After(since)
 		// What a rollback has replaced helps only to return to the images that it took away.
 		isOfRestore := c.Kind != state.CopyCheckpoint && (c.IsInterim || hasImages(v, &rel.Value, current))
 		// After a failed update that was undone without its data, the old images have gone on with that data.
-		isOlder := stack.Pinned == nil && len(proven) > 0 && c.Created.Before(proven[0].Created)
+		isOlder := named == nil && stack.Pinned == nil && len(proven) > 0 && c.Created.Before(proven[0].Created)
 		isOutlived := isOlder && hasSameImages(c.Images, current) && !hasWorkingSuccessor(v, stack, &c)
 		if !isMatch || isOfRestore || isOutlived || c.Source != stack.Source || seen[Key(c.Volume)] {
 			continue
@@ -220,6 +210,17 @@ func copiesFor(v *state.View, stack *state.Stack, target state.Outcome) (found [
 		}
 	}
 	return found
+}
+
+// firstStart returns when a deployment first began. A rollback repeats its entry.
+func firstStart(stack *state.Stack, target state.Outcome) time.Time {
+	since := target.Started
+	for _, o := range stack.History {
+		if o.Revision == target.Revision && cmp.Or(o.Working, o.Release) == target.Release {
+			since = o.Started
+		}
+	}
+	return since
 }
 
 // hasWorkingSuccessor reports whether the deployment that took a copy has ended with other images on its data.

@@ -43,6 +43,9 @@ func holdsOf(v *state.View, op *Operation) map[string]state.Hold {
 	add := func(stack string, target state.HoldTarget) {
 		h := holds[stack]
 		h.Reason = state.Reason{ID: catalog.VolumeHeld, Message: "stopped for volume " + string(op.Kind) + " " + op.ID}
+		if op.IsOnlyProof() {
+			h.Reason.Message = "stopped for its rollback"
+		}
 		if op.Kind == Backup && op.Trigger != Prune {
 			h.Backup = op.ID
 		}
@@ -99,6 +102,10 @@ func holdsOf(v *state.View, op *Operation) map[string]state.Hold {
 // clientsOf returns the services that must stop because they could write over the network: to a
 // database that is being loaded, or with the code that is being rolled back.
 func clientsOf(v *state.View, op *Operation) []string {
+	_, failed, _ := strings.Cut(op.Undoes, "/")
+	if failed != "" && !slices.ContainsFunc(op.Parts, func(p Part) bool { return p.Service == failed }) { // it has no files
+		return []string{failed}
+	}
 	if op.Rollback == nil && !op.loadsDump() || op.releasesClients(v) {
 		return nil
 	}
@@ -283,6 +290,13 @@ func lacksHostPath(v *state.View, service string) bool {
 
 // unreadyServices returns the stopped services that have not come back.
 func unreadyServices(v *state.View, op *Operation) (starting, failed []string) {
+	for key, e := range v.Services.Below(op.Stack + "/") {
+		if e.Value.IsUndone && e.Value.Step == state.StepPaused {
+			return nil, []string{key} // what awaits that job stays stopped
+		} else if e.Value.IsUndone {
+			starting = append(starting, key)
+		}
+	}
 	for _, key := range op.Stopped {
 		stack, name, _ := strings.Cut(key, "/")
 		svc, _ := v.Services.Get(key)

@@ -22,7 +22,8 @@ func (h history) incompleteness(p Part, result api.BackupResult) string {
 	for _, vol := range p.Outermost() {
 		isSaved := slices.ContainsFunc(saved, func(o state.Volume) bool { return volumes.ContainsVolume(o, vol) })
 		isAssumed := len(saved) == 0 && !vol.Kind.IsWorkCopy() // releases that recorded none did not save work copies
-		if !isSaved && !isAssumed && !vol.Unwritten {
+		isNotDue := vol.Kind.IsWorkCopy() && h.Cron != ""      // its first write may have followed the last scheduled backup
+		if !isSaved && !isAssumed && !isNotDue && !vol.Unwritten {
 			unsaved = append(unsaved, vol.Name)
 		}
 		all = append(all, vol.Name)

@@ -73,9 +73,13 @@ func runningMember(v *state.View, stack *state.Stack, name string) member {
 }
 
 // isMeantFor reports whether a node may have the repository of the service. A restricted worker gets none from a
-// version that belongs on another node, such as after a rollback, or when only some replicas have moved.
+// version that belongs on another node, such as after a rollback, or when only some replicas have moved. One outside the
+// pool gets only those that a service names.
 func (m member) isMeantFor(v *state.View, id string) bool {
 	node := v.Nodes.Ref(id)
+	if node != nil && node.Value.OutsidePool && m.spec.Backup.Default {
+		return false
+	}
 	if node == nil || !node.Value.Restricted || node.Value.Gone != nil {
 		return true
 	}

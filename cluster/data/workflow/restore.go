@@ -9,11 +9,9 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/disk/volumeid"
 	"github.com/gitopsd/gitopsd/cluster/status/verdict"
-	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/images"
 	"github.com/gitopsd/gitopsd/reconcile/migration"
-	"github.com/gitopsd/gitopsd/reconcile/operate"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
@@ -105,7 +103,11 @@ func planRollback(v *state.View, name, revision string) (op Operation, plan api.
 	}
 	parts := withoutDuplicates(slices.DeleteFunc(slices.Clone(point.Parts), func(p Part) bool { return p.Snapshot.ID == "" }))
 	relocate(v, parts)
-	if parts = withCopies(v, parts, copiesFor(v, stack, target)); len(parts) == 0 {
+	copies := copiesFor(v, stack, target, checkpointNamed(v, name, revision))
+	if err := checkUnambiguous(v, stack, revision, copies); err != nil {
+		return op, plan, err
+	}
+	if parts = withCopies(v, parts, copies); len(parts) == 0 {
 		return op, plan, explainNoData(v, name, target)
 	}
 	op = Operation{Kind: Restore, Trigger: Manual, Stack: name, Parts: parts, Images: targetImages(v, name)}
@@ -192,19 +194,6 @@ func neededPoint(v *state.View, name string) Operation {
 	return Operation{}
 }
 
-func rollbackTarget(v *state.View, stack *state.Stack, revision string) (state.Outcome, bool) {
-	if revision == "" && stack.IsRollback() && stack.Pinned.ID != catalog.RolloutRolledback { // the code is back already
-		revision = deployment.RevisionName(stack, *stack.Applied)
-	}
-	if bump, found := lastBump(v, stack); revision == "" && found {
-		return bump, true
-	}
-	if revision == "" && stack.IsRollback() {
-		revision = deployment.RevisionName(stack, *stack.Applied)
-	}
-	return operate.RollbackTarget(v, *stack, revision)
-}
-
 // recordRollback states in the pin of a stack whether its data went back too. Any other successful
 // restore ends the notice about a failed rollback.
 func (p *planner) recordRollback(op *Operation) (item state.Item) {
@@ -249,6 +238,48 @@ func rerunJobs(v *state.View, stack string, now time.Time) (item state.Item) {
 		}
 	}
 	return item
+}
+
+// repeatJobs runs the jobs again whose work a restore has undone, and that the users of its data await.
+func (p *planner) repeatJobs(op *Operation) (item state.Item) {
+	if op.Error != "" || op.Rollback != nil || op.Undoes != "" {
+		return nil
+	}
+	undone := map[string]bool{}
+	for _, part := range op.Parts {
+		var users []string
+		for _, vol := range part.Volumes {
+			users = append(users, op.usersIn(p.v, part, vol)...)
+		}
+		isUser := func(key string) bool { return slices.Contains(users, key) }
+		for stack := range p.v.Stacks.All() {
+			for _, job := range migration.AwaitedJobsOn(p.v, stack, isUser) {
+				undone[job] = undone[job] || api.WallTime(p.v, completionOf(p.v, job)).After(part.Snapshot.Time)
+			}
+		}
+	}
+	for _, key := range state.Keys(undone) {
+		e, _ := p.v.Services.Get(key)
+		hasFailedUpdate := e.Value.Step == state.StepPaused && !e.Value.IsUndone
+		if undone[key] && !hasFailedUpdate && e.Value.Instead == "" {
+			rollout.Restart(&e.Value, p.now.Log)
+			e.Value.IsUndone = true
+			item = append(item, state.Put(key, e.Version, e.Value))
+		}
+	}
+	return item
+}
+
+// completionOf returns the log time at which a job last completed, or began if its tasks have gone with their node.
+func completionOf(v *state.View, job string) time.Time {
+	svc, _ := v.Services.Get(job)
+	at := svc.Value.Started
+	for _, e := range v.TasksOf(job) {
+		if e.Value.Ended.After(at) {
+			at = e.Value.Ended
+		}
+	}
+	return at
 }
 
 // LoadingVolumes returns the volumes of the restores that are loading a dump. Tasks use them before the restore ends.

@@ -147,6 +147,13 @@ func applySizes(v *state.View, op *Operation) (item state.Item) {
 			}
 		}
 		part.Volumes = kept
+		mayHaveFiles := func(vol state.Volume) bool {
+			size, isMeasured := report.Sizes[Key(vol)]
+			return !isMeasured || size.Bytes > 0 || size.Partial
+		}
+		if isPlainDefault(&part.Policy) && len(kept) > 0 && !slices.ContainsFunc(kept, mayHaveFiles) {
+			part.Policy.Consistency = manifest.ConsistencyLive // a stop would only empty a cache
+		}
 	}
 	for _, key := range state.Keys(records) {
 		item = append(item, sizes.Set(key, records[key]))

@@ -36,19 +36,20 @@ func (p *planner) renewStateBackups(done *Operation) (item state.Item) {
 	return item
 }
 
-// followWithState queues a backup of the cluster state after the last one of a series with the default policy, so that
+// followWithState queues a backup of the cluster state after the last one of a series, so that
 // a rebuild knows all that the series has saved.
 func (p *planner) followWithState(done *Operation) state.Item {
 	policy := done.Parts[0].Policy
 	repository, exists := Repositories.Get(p.v, policy.Repository)
-	isWanted := exists && (policy.ClusterState || repository.Value.StateRecipient != "")
+	isRented := !policy.Default && !slices.ContainsFunc(done.Parts, func(part Part) bool { return !isOnRestrictedWorker(p.v, part) })
+	isWanted := exists && (policy.ClusterState || repository.Value.StateRecipient != "" && !isRented)
 	isOnlyFailure := done.Error != "" && done.Trigger == Manual
-	if !isWanted || isOnlyFailure || !done.isRoutine() || done.Parts[0].Replica == ClusterState {
+	if !isWanted || isOnlyFailure || !done.leavesStateToSeries() || done.Parts[0].Replica == ClusterState {
 		return nil
 	}
 	for i := range p.all {
 		next := &p.all[i].Value
-		isSameSeries := next.isRoutine() && next.Parts[0].Policy.Repository == policy.Repository
+		isSameSeries := next.leavesStateToSeries() && next.Parts[0].Policy.Repository == policy.Repository
 		if isSameSeries && next.ID != done.ID && !next.IsDecided() {
 			return nil
 		}
@@ -57,6 +58,13 @@ func (p *planner) followWithState(done *Operation) state.Item {
 	op := Operation{ID: done.ID + "s", Kind: Backup, Trigger: done.Trigger, Actor: done.Actor, Stack: done.Stack}
 	op.Parts = []Part{statePart(done.Parts[withData], p.self)}
 	return state.Item{Create(op, p.now)}
+}
+
+// leavesStateToSeries reports whether an operation is a backup that no deployment waits for, and whose policy does not
+// save the cluster state with each of its own.
+func (op *Operation) leavesStateToSeries() bool {
+	policy := &op.Parts[0].Policy
+	return op.Kind == Backup && (op.Trigger == Scheduled || op.Trigger == Manual) && (policy.Default || !policy.ClusterState)
 }
 
 func (p *planner) isStateBackupQueued(stack, service string) bool {

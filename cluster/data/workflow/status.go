@@ -26,7 +26,8 @@ func (op *Operation) Status(v *state.View) api.VolumeOperation {
 		st.Kind = string(Restore)
 	}
 	st.HostFiles = op.hostFiles()
-	st.SetAside = op.OldData && len(op.Lost) == 0 && slices.ContainsFunc(state.CopiesOf(v, op.Stack), op.hasSetAside)
+	awaitsNode := op.Kind == Restore && op.Phase == Cleaning // it lists the copy when it is back
+	st.SetAside = op.OldData && len(op.Lost) == 0 && (awaitsNode || slices.ContainsFunc(state.CopiesOf(v, op.Stack), op.hasSetAside))
 	if op.Phase != Queued && !op.IsDecided() {
 		st.Nodes = op.Nodes()
 	}
@@ -128,7 +129,7 @@ func Notices(v *state.View, now plan.Now) (notices []api.Notice) {
 		if policy == nil {
 			continue
 		}
-		notices = append(notices, c.leftOutNotices(m)...)
+		notices = append(notices, slices.Concat(c.leftOutNotices(m), c.passedByNotices(m))...)
 		if c.hasNothingToSave(m) {
 			continue
 		}

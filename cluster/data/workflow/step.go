@@ -406,13 +406,14 @@ func (p *planner) recordOutcome(op *Operation) (item state.Item) {
 	case op.Kind == Backup:
 		item = p.recordBackup(op)
 	case op.Kind == Restore:
-		item = slices.Concat(p.recordRollback(op), recordUndo(p.v, op), renewIdentities(p.v, op))
+		item = slices.Concat(p.recordRollback(op), recordUndo(p.v, op), renewIdentities(p.v, op), p.repeatJobs(op))
 	case op.Rehearse:
 		item = append(p.recordRehearsal(op), recordDamage(p.v, op)...)
 	case op.Kind == Verify:
 		item = recordDamage(p.v, op)
 	}
-	if op.Undoes != "" && strings.HasSuffix(op.Error, RefusalNeedsDatabases) { // it is repeated with them
+	isRepeated := op.Undoes != "" && strings.HasSuffix(op.Error, RefusalNeedsDatabases) // with them
+	if isRepeated || op.IsOnlyProof() {
 		return item
 	}
 	event := state.Event{Time: p.now.Wall.UTC(), Kind: "volume", Stack: op.Stack, Reason: why}

@@ -142,11 +142,15 @@ func TestSharedDatabaseKeepsItsOwnCheckpoint(t *testing.T) {
 func TestUndoNotes(t *testing.T) {
 	obstacles := map[string]string{ObstacleOfOwnData + "n1/bind/srv/unwatched": "it cannot be watched"}
 	for services, want := range map[string]string{
-		"app app:TAG after=pg" + pg:        "If shop/app fails, the data of shop/pg is not restored.",
-		"app app:TAG bind=/var/cache/ntfy": "These can be rolled back automatically, with their data: shop/app.",
-		"app app:TAG bind=/var/log/app":    "An undo of shop/app leaves /var/log/app as the new version left it.",
-		"app app:TAG bind=/etc/localtime":  "",
-		"app app:TAG bind=/srv/unwatched":  "If shop/app fails, its data may need `gitopsctl rollback shop --with-data`: it cannot be watched.",
+		"app app:TAG after=pg" + pg:            "These can be rolled back automatically, with their data: shop/app.",
+		"app app:TAG after=pg replicas=2" + pg: "If shop/app fails, the data of shop/pg is not restored.",
+		"app app:TAG after=pg\n  worker worker:1 after=pg" + pg: "If shop/app fails after it has used shop/pg, it stays down: " +
+			"shop/worker also uses shop/pg.",
+		"app app:TAG after=cache\n  cache redis:7 volume=keys": "If shop/app fails, the data of shop/cache is not restored.",
+		"app app:TAG bind=/var/cache/ntfy":                     "These can be rolled back automatically, with their data: shop/app.",
+		"app app:TAG bind=/var/log/app":                        "An undo of shop/app leaves /var/log/app as the new version left it.",
+		"app app:TAG bind=/etc/localtime":                      "",
+		"app app:TAG bind=/srv/unwatched":                      "If shop/app fails, its data may need `gitopsctl rollback shop --with-data`: it cannot be watched.",
 	} {
 		text := "shop\n  " + services
 		if got := newUndoWorld(t, withTag(text, "1")).undoNotes(withTag(text, "2"), obstacles); got != want {
@@ -222,6 +226,7 @@ func TestCheckpointAfterADowngrade(t *testing.T) {
 		all := strings.Fields(tags)
 		all[len(all)-1] += " monitor=1h" // its deployment stays open
 		for i, tag := range all {
+			w.run(2 * time.Minute) // the version before it is seen to work
 			w.push(fmt.Sprint("c", i), withTag(text, tag))
 		}
 		update := w.shopStatus().Updates[0]
@@ -250,7 +255,7 @@ func TestUndoThatIsRefusedAfterTheStopStaysPaused(t *testing.T) {
 
 func TestMissingCheckpointIsANoteInTheOutcome(t *testing.T) {
 	const text = "shop\n  app app:TAG after=pg\n  pg postgres:15 volume=large"
-	for tag, want := range map[string]state.OutcomeKind{"2": state.Deployed, "crash": state.RolledBack} {
+	for tag, want := range map[string]state.OutcomeKind{"2": state.Deployed, "crash": state.Stalled} {
 		w := newUndoWorld(t, withTag(text, "1"))
 		w.push("b", withTag(text, tag))
 		got := w.shopStatus().Outcome

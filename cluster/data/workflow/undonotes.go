@@ -63,7 +63,7 @@ func UndoNotes(
 		switch note := f.describe(next); {
 		case note != "":
 			notes = append(notes, note)
-		case !next.hasOwnData():
+		case !next.hasOwnData() && len(migration.OwnDatabases(v, next.stack, next.spec)) == 0:
 		case left != "":
 			notes = append(notes, next.key()+" can be rolled back automatically, with the data in "+state.ListSome(names)+".")
 		default:
@@ -101,7 +101,10 @@ func bumpedSpec(v *state.View, b *manifest.Bundle, step plan.Step) *manifest.Ser
 	}
 	stack, _ := applied(v, step.Stack)
 	spec := b.Stacks[at].Service(step.Service)
-	if spec == nil || !hasCheckpoints(v, stack, spec) || imagesOf(spec) == imagesOf(v.ServiceSpec(svc.Value.Target)) {
+	if spec == nil || imagesOf(spec) == imagesOf(v.ServiceSpec(svc.Value.Target)) {
+		return nil
+	}
+	if !hasCheckpoints(v, stack, spec) && len(migration.OwnDatabases(v, step.Stack, spec)) == 0 {
 		return nil
 	}
 	return spec
@@ -109,11 +112,17 @@ func bumpedSpec(v *state.View, b *manifest.Bundle, step plan.Step) *manifest.Ser
 
 // describe returns the note of a bump, or "" if all the data that it has can roll back unattended.
 func (f *undoForecast) describe(b *bump) string {
-	databases := migration.DatabasesOf(f.v, b.stack, b.spec)
-	if !b.hasOwnData() && len(databases) > 0 && SharedStorageOf(f.v, b.stack, b.spec) == "" {
+	databases, own := migration.DatabasesOf(f.v, b.stack, b.spec), migration.OwnDatabases(f.v, b.stack, b.spec)
+	svc, _ := f.v.Services.Get(b.key())
+	old := migration.CheckpointLeftBy(f.v, b.stack, b.spec)
+	isOlder := old != nil && migration.IsOlderImage(f.v, b.stack, b.spec, imagesOf(f.v.ServiceSpec(svc.Value.Target)))
+	if !b.hasOwnData() && len(own) > 0 && !isOlder {
+		return f.describeDatabases(b, own)
+	}
+	if !b.hasOwnData() && len(databases) > 0 && len(own) == 0 && SharedStorageOf(f.v, b.stack, b.spec) == "" {
 		return fmt.Sprintf("If %s fails, the data of %s is not restored.", b.key(), state.ListSome(databases))
 	}
-	if old := downgradeTo(f.v, b.stack, b.spec); old != nil {
+	if isOlder {
 		note := b.key() + api.NoteOlderImage + ", on data that a newer one has used."
 		if command := rollbackCommandFor(f.v, old); command != "" {
 			note += " To roll the data back too, first run `" + command + "`."
@@ -131,6 +140,19 @@ func (f *undoForecast) describe(b *bump) string {
 		return fmt.Sprintf("If %s fails, its data may need a backup: %s.", b.key(), state.ListSome(append(lacks, manual...)))
 	}
 	return fmt.Sprintf("If %s fails, its data may need `gitopsctl rollback %s --with-data`: %s.", b.key(), b.stack, state.ListSome(manual))
+}
+
+// describeDatabases is describe for an application whose data is all in some databases.
+func (f *undoForecast) describeDatabases(b *bump, databases []string) string {
+	why := f.gapsOf(b)
+	if len(why) == 0 {
+		why = f.manualReasons(b)
+	}
+	if len(why) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("If %s fails after it has used %s, it stays down: %s.",
+		b.key(), state.ListSome(databases), state.ListSome(why))
 }
 
 func (f *undoForecast) bumpsOf(stack string) []*bump {
@@ -196,6 +218,9 @@ func (f *undoForecast) manualReasons(b *bump) (why []string) {
 	}
 	for _, key := range migration.DatabasesOf(f.v, b.stack, b.spec) {
 		why = append(why, f.whyNotUnit(b, key))
+	}
+	if b.spec.SkipsCheckpoints {
+		why = append(why, "it has checkpoint: false")
 	}
 	if b.spec.NetworkMode == "host" {
 		why = append(why, "its clients on the host network cannot be observed")

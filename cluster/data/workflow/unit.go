@@ -2,7 +2,6 @@ package workflow
 
 import (
 	"net/netip"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -18,18 +17,14 @@ import (
 // RefusalNeedsDatabases is the error with which a node asks for the undo of a whole unit.
 const RefusalNeedsDatabases = "it has used its own databases, which must go back too"
 
-var inMemoryImage = regexp.MustCompile(`redis|valkey|keydb|dragonfly`)
-
 // whyNotMember returns why a database cannot go back by itself with a client on a node, or "".
 func whyNotMember(v *state.View, key, node string, targets []CheckpointTarget) string {
 	svc, _ := v.Services.Get(key)
 	spec := v.ServiceSpec(svc.Value.Target)
 	task := SoleTaskOf(v, key)
-	report, _ := v.Reports.Get(task.ID)
-	hasRedisPort := report.Value.Sockets != nil && slices.Contains(report.Value.Sockets.Open, "6379/tcp")
 	own := slices.DeleteFunc(slices.Clone(targets), func(t CheckpointTarget) bool { return state.ServiceKey(t.Stack, t.Service) != key })
 	switch {
-	case hasRedisPort || inMemoryImage.MatchString(spec.Main().Image):
+	case migration.KeepsDataInMemory(v, key):
 		return "keeps data in memory"
 	case task.ID == "" || node != "" && task.Node != node:
 		return "does not run as one task on the same node"
@@ -67,6 +62,41 @@ func UnitOf(v *state.View, t state.Task, targets []CheckpointTarget) (members []
 		}
 	}
 	return members
+}
+
+// TasksOf returns the tasks of some services.
+func TasksOf(v *state.View, keys []string) (tasks []state.Task) {
+	for _, key := range keys {
+		for _, e := range v.TasksOf(key) {
+			tasks = append(tasks, e.Value)
+		}
+	}
+	return tasks
+}
+
+// Companions returns the keys of the other services of a stack that the deployment has given the image of a task, and
+// that may have run it on one of some databases. Those that declare side-by-side versions do not count.
+func Companions(v *state.View, t state.Task, databases []string) (keys []string) {
+	stack, _ := applied(v, t.Stack)
+	isShared := func(key string) bool { return slices.Contains(databases, key) }
+	for key, e := range v.Services.Below(t.Stack + "/") {
+		spec := v.ServiceSpec(e.Value.Target)
+		was := v.ServiceSpec(stableRelease(v, stack).Services[spec.Name])
+		if key == t.Key() || imagesOf(spec) != imagesOf(v.ServiceSpec(t.Spec)) || imagesOf(spec) == imagesOf(was) {
+			continue
+		}
+		used := migration.OwnDatabases(v, t.Stack, spec)
+		if spec.Job() {
+			used = migration.DatabasesOf(v, t.Stack, spec)
+		}
+		hasRun := slices.ContainsFunc(TasksOf(v, []string{key}), func(o state.Task) bool {
+			return o.Spec == e.Value.Target && migration.HasStarted(v, o)
+		})
+		if (hasRun || e.Value.Migrated) && slices.ContainsFunc(used, isShared) {
+			keys = append(keys, key)
+		}
+	}
+	return keys
 }
 
 // AddressesOf returns those of some tasks, and with isCalled also the virtual IPs of their services.

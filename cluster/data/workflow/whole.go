@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/disk/hostpath"
+	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/migration"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -113,7 +114,7 @@ func findLacks(v *state.View, op *Operation, target state.Outcome) []string {
 	}
 	for _, name := range old.Value.Names() {
 		spec := v.ServiceSpec(old.Value.Services[name])
-		if current := op.Images[name]; current == "" || current == imagesOf(spec) || migration.IsPlainProxy(spec) {
+		if current := op.Images[name]; current == "" || current == imagesOf(spec) || data.IsPlainProxy(spec) {
 			continue
 		}
 		updated = append(updated, spec)

@@ -363,6 +363,8 @@ func (op *Operation) Summary(v *state.View) string {
 	}
 	what := string(op.Kind) + " of " + cmp.Or(strings.Join(names, ", "), "the cluster state")
 	switch {
+	case op.IsOnlyProof():
+		return "check of what the new version of " + op.Undoes + " has written"
 	case op.Kind == Move:
 		return what + " to " + nodeName(v, op.To)
 	case op.Extract != "":

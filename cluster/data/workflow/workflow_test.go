@@ -1,6 +1,7 @@
 package workflow
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -23,6 +24,7 @@ import (
 // world runs the scheduler and the workflow with nodes that respond at once. The service db of the
 // stack shop has the backup policy.
 type world struct {
+	snapshotTime time.Time // that nodes report, instead of the present
 	*testing.T
 	state         *state.State
 	now           plan.Now
@@ -178,7 +180,7 @@ func (w *world) runAgents() {
 			if op.Phase == w.hangs || (op.Phase == Loading && op.Parts[0].ReadyTask(w.view(), "shop") == nil) {
 				continue
 			}
-			snapshot := Snapshot{ID: id, Time: w.now.Wall,
+			snapshot := Snapshot{ID: id, Time: cmp.Or(w.snapshotTime, w.now.Wall),
 				Dump: op.Parts[0].Policy.Consistency == manifest.ConsistencyDump}
 			r := Report{Phase: op.Phase, Done: true, Snapshots: map[int]Snapshot{0: snapshot}, Sizes: w.sizes}
 			for i := 1; i < len(op.Parts) && w.policy.Default; i++ {

@@ -9,7 +9,6 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/deploy/filediff"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/data"
-	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/volumes"
@@ -42,25 +41,6 @@ func (rv *Reviewer) lookAtDisks(ctx context.Context, in *revision) mountFindings
 		return nil
 	}
 	return rv.cfg.LookAtDisks(ctx, in.loaded.Bundle, in.reviews)
-}
-
-// addCopyWarnings warns in each step that gives a running service a copy of its data. The nodes compare only some of
-// the files, and none of what a program saves when it stops.
-func addCopyWarnings(v *state.View, steps []plan.Step, findings mountFindings) {
-	for change, found := range findings {
-		isCopy := found.KeepsFiles && found.InUse != ""
-		if !isCopy || len(deployment.HoldsOn(v, change.Stack, change.Service)) > 0 {
-			continue
-		}
-		why := state.Reason{ID: catalog.FilesLeftBehind, Message: "it is not stopped, so its copied data may lack the latest writes"}.
-			Advise("stop it before you copy the data")
-		for i := range steps {
-			s := &steps[i]
-			if s.Stack == change.Stack && s.Service == change.Service && !slices.Contains(s.Warnings, why) {
-				s.Warnings = append(s.Warnings, why)
-			}
-		}
-	}
 }
 
 // addWrittenWarnings warns in each step that takes away files which its service wrote to a mount from the repository.
@@ -102,7 +82,8 @@ func explainOverlap(next *manifest.Service, source string) state.Reason {
 	if findWorkCopy(next, source) == nil {
 		return state.Reason{}
 	}
-	if hasSteps := len(next.Canary) > 0 || next.BlueGreen != nil; !hasSteps && (!next.Update.StartFirst || next.ShareData) {
+	hasSteps := len(next.Canary) > 0 || next.BlueGreen != nil
+	if !hasSteps && (!next.Update.StartFirst || next.ShareData || data.HasOneReplica(next)) {
 		return state.Reason{}
 	}
 	return state.Reason{ID: "start-first-data", Message: source + " has written files, so old and new tasks that overlap " +

@@ -145,7 +145,6 @@ func (rv *Reviewer) preview(ctx context.Context, loaded *Loaded) (api.Preview, e
 	plan.Steps = append(plan.Steps, keptSteps(v, b, plan.Steps)...)
 	hideRefs(plan.Steps)
 	rv.addFileDiffs(v, plan.Steps, in.loaded, b)
-	addCopyWarnings(v, plan.Steps, input.Mounts)
 	rv.addImageWarnings(ctx, v, in, plan.Steps)
 	rv.addImageChanges(ctx, v, b, plan.Steps)
 	out := api.PreviewOf(v, b, plan.Steps)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io/fs"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -13,7 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// maxCompared limits the files that [Compare] looks for.
+// maxCompared limits the files that are taken as a sample of a tree.
 const maxCompared = 10_000
 
 // timePrecision is how much a copy may round the time of a file, as tar and FAT do.
@@ -23,6 +24,13 @@ const timePrecision = 2 * time.Second
 func IsMissing(name string) bool {
 	_, err := os.Stat(name)
 	return errors.Is(err, fs.ErrNotExist)
+}
+
+// IsSame reports whether two paths lead to one file or directory.
+func IsSame(a, b string) bool {
+	first, errA := os.Stat(a)
+	second, errB := os.Stat(b)
+	return errA == nil && errB == nil && os.SameFile(first, second)
 }
 
 // HasFiles reports whether a path is a regular file, or a directory with one at any depth.
@@ -37,11 +45,10 @@ func HasOnly(ctx context.Context, dir string, matches func(string) bool) bool {
 	return err == nil && len(files) < maxCompared && len(slices.DeleteFunc(files, matches)) == 0
 }
 
-// Compare reports whether next has the files of old, apart from the few that a running program replaces. newer is the
+// Compare reports whether next has all files of old. It does not if the context ends first. newer is the
 // path of the newest file in old that was written after its copy in next, or after next was copied if it has no copy.
 func Compare(ctx context.Context, next, old string) (hasFiles bool, newer string) {
-	const percent = 90
-	files, err := listFiles(ctx, old, next, maxCompared)
+	files, err := listFiles(ctx, old, next, math.MaxInt)
 	if err != nil {
 		return false, ""
 	}
@@ -53,6 +60,9 @@ func Compare(ctx context.Context, next, old string) (hasFiles bool, newer string
 	found := 0
 	var changed, added, common writtenFile // the newest of each kind
 	for _, name := range files {
+		if ctx.Err() != nil {
+			return false, ""
+		}
 		original, err := os.Stat(old + name)
 		if err != nil {
 			continue
@@ -74,7 +84,7 @@ func Compare(ctx context.Context, next, old string) (hasFiles bool, newer string
 	if isAddedLater := !common.at.IsZero() && added.at.Sub(common.at) > timePrecision; isAddedLater {
 		changed.keepNewest(added.path, added.at)
 	}
-	return found*100 >= len(files)*percent, changed.path
+	return found == len(files), changed.path
 }
 
 type writtenFile struct {
@@ -91,7 +101,8 @@ func (f *writtenFile) keepNewest(path string, at time.Time) {
 // isOutdated reports whether a file was written after it was copied.
 func isOutdated(copied, original fs.FileInfo) bool {
 	lead := original.ModTime().Sub(copied.ModTime())
-	return lead > timePrecision || lead > 0 && original.Size() != copied.Size()
+	isExact := copied.ModTime().Nanosecond()%int(time.Microsecond) != 0
+	return lead > timePrecision || lead > 0 && (isExact || original.Size() != copied.Size())
 }
 
 // lastWriteTo returns the time of the newest among the first files of a tree, or zero if it has none.

@@ -25,6 +25,10 @@ type entry struct {
 	// Size and ModTime are those of the file in the copy. While they match, it is not read.
 	Size    int64 `json:"size,omitempty"`
 	ModTime int64 `json:"modTime,omitempty"`
+	// IsNew is set until the deployment that brought the file has ended. Deployed is the sum of what a program had
+	// written to it by then.
+	IsNew    bool   `json:"new,omitempty"`
+	Deployed string `json:"deployed,omitempty"`
 }
 
 // content identifies what a path holds. It is zero for a path that holds nothing.

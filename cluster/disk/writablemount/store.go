@@ -22,6 +22,7 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"time"
 
 	"github.com/google/renameio/v2"
 
@@ -391,6 +392,8 @@ type Use struct {
 	HasStack bool
 	IsNeeded bool // the stack mounts it, or it is a volume
 	IsLocked bool // an operation may be copying or replacing it
+	// DeployedAt returns when the stack's latest deployment ended, or zero while it goes on. It may be nil.
+	DeployedAt func() time.Time
 }
 
 // Sweep settles all copies, and deletes those that hold nothing worth keeping. It describes the other paths, with up to
@@ -430,6 +433,11 @@ func (s *Store) sweep(dir string, limit int, tasksOf func(Key) Tasks, useOf func
 		return describe(copies, limit)
 	}
 	copies, settleErr := settle(copies, "", tasksOf(copies[0].Key))
+	for _, c := range copies {
+		if use.DeployedAt != nil {
+			settleErr = errors.Join(settleErr, c.noteDeployed(use.DeployedAt))
+		}
+	}
 	status, err := describe(copies, limit)
 	last := copies[len(copies)-1]
 	isKept := (len(status.Written) > 0 || status.Replaced != "") && (use.HasStack || !last.IsTemporary)

@@ -52,7 +52,7 @@ func (c *workCopy) update(v Version) error {
 			return fmt.Errorf("update %s: %w", path.Join(c.Source, name), err)
 		}
 		if info, err := root.Lstat(name); err == nil && want.Sum != "" {
-			want.ModTime = info.ModTime().UnixNano()
+			want.ModTime, want.IsNew = info.ModTime().UnixNano(), true
 			next[name] = want
 		}
 		from := c.Displaced[name][want.Sum]

@@ -111,7 +111,7 @@ func (rg Registrar) PlanJoin(v *state.View, c trust.Candidate) (trust.Admission,
 		}
 		return trust.Admission{Node: record.UsedBy, Role: record.Role}, nil, nil
 	}
-	node, err := rg.nodeChange(v, c, role, e.Value.Restricted)
+	node, err := rg.nodeChange(v, c, e.Value)
 	if err != nil {
 		return no, nil, err
 	}
@@ -138,14 +138,14 @@ func (rg Registrar) PlanJoin(v *state.View, c trust.Candidate) (trust.Admission,
 
 // nodeChange returns the change that admits a candidate. A member whose certificate has expired keeps its record, and
 // so its volumes. It proves its identity with the key of its first join, from which its ID is derived.
-func (rg Registrar) nodeChange(v *state.View, c trust.Candidate, role state.Role, restricted bool) (state.Change, error) {
+func (rg Registrar) nodeChange(v *state.View, c trust.Candidate, token state.Token) (state.Change, error) {
 	e, _ := v.Nodes.Get(c.Node)
 	if cert := e.Value.Certificate; cert == nil || rg.cfg.Now().Before(cert.Ends) {
-		node, err := rg.newNode(v, c, role)
-		node.Restricted = restricted
+		node, err := rg.newNode(v, c, token.Role)
+		node.Restricted, node.OutsidePool = token.Restricted, token.OutsidePool
 		return state.Put(c.Node, 0, node), err
 	}
-	if roleOf(e.Value) != trust.Role(role) || e.Value.Restricted != restricted {
+	if roleOf(e.Value) != trust.Role(token.Role) || e.Value.Restricted != token.Restricted {
 		return state.Change{}, trust.Refuse(trust.CodeRole,
 			"node %s keeps its role; create a token with --role %s --restricted=%t",
 			e.Value.Name, roleOf(e.Value), e.Value.Restricted)

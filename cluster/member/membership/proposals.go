@@ -128,7 +128,7 @@ func copyProtectedFields(record *state.Node, was state.Node) {
 	record.Role, record.Block, record.SealKey, record.Name = was.Role, was.Block, was.SealKey, was.Name
 	// Set by operators and the leader.
 	record.Labels, record.Availability, record.Gone = was.Labels, was.Availability, was.Gone
-	record.Restricted = was.Restricted
+	record.Restricted, record.OutsidePool = was.Restricted, was.OutsidePool
 	record.Unheard = was.Unheard
 	if was.Restricted {
 		// Placement constraints match these, so changing them could attract tasks and their secrets.

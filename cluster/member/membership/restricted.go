@@ -25,6 +25,7 @@ var restrictedRoutes = []string{
 	"POST /v1/node/lease",
 	"POST /v1/node/identity",
 	"POST /v1/node/volume-copy",
+	"POST /v1/node/checkpoint",
 	"GET /v1/node/backup-repository",
 	"GET /v1/node/proxy-drain",
 	"GET /v1/node/blob",

@@ -18,18 +18,23 @@ func (l *Leader) NewToken(op api.Operation) (Change, api.Word, error) {
 	if err != nil {
 		return Change{}, "", err
 	}
+	isOutsidePool := op.Restricted && !op.Pool
+	if isOutsidePool && l.View().Format < state.PoolFormat {
+		return Change{}, "", api.Conflictf("an older node would give that worker any task; upgrade all nodes first, or add --pool")
+	}
 	role, now := cmp.Or(op.Role, state.RoleWorker), l.cfg.Now().UTC()
 	token, record, err := trust.NewToken(trust.Role(role), ca.Roots(), now.Add(cmp.Or(op.TTL, api.TokenTTL).Std()))
 	if err != nil {
 		return Change{}, "", err
 	}
 	stored := state.Token{
-		Hash:       record.Hash,
-		Role:       role,
-		Made:       now,
-		Expires:    record.Expires.UTC(),
-		By:         op.Actor,
-		Restricted: op.Restricted,
+		Hash:        record.Hash,
+		Role:        role,
+		Made:        now,
+		Expires:     record.Expires.UTC(),
+		By:          op.Actor,
+		Restricted:  op.Restricted,
+		OutsidePool: isOutsidePool,
 	}
 	kind := string(role)
 	if op.Restricted {

@@ -290,7 +290,8 @@ func TestCrashSoonAfterARollbackIsNotItsOutcome(t *testing.T) {
 	}
 	c.Run(4 * time.Minute)
 	bumped := homeServer("1")
-	bumped["shop/compose.yaml"] = strings.Replace(bumped["shop/compose.yaml"], "good:1", "good:2", 1)
+	bumped["shop/compose.yaml"] = strings.Replace(bumped["shop/compose.yaml"], `"good:1"`,
+		`"good:2", deploy: {update_config: {failure_action: rollback}}`, 1)
 	if err := c.Push(t.Context(), bumped, "", ""); err != nil {
 		t.Fatal(err)
 	}

@@ -77,7 +77,7 @@ func wasOffered(v *state.View, id string) bool {
 }
 
 func isCounted(n *state.Node) bool {
-	return n.Gone == nil && !n.Joining() && n.Availability != state.Drained
+	return n.Gone == nil && !n.Joining() && n.Availability != state.Drained && !n.OutsidePool
 }
 
 // unplacedServices lists the services that another machine could help. It cannot help one that is tied to its data,
@@ -127,7 +127,7 @@ func idleNodes(v *state.View) (ids []string) {
 	for id, e := range v.Nodes.All() {
 		n := &e.Value
 		isKnown := n.Gone == nil && n.Stuck == "" && !n.Joining() // otherwise its volumes may be unreported
-		if n.Role == state.RoleWorker && isKnown && n.Availability != state.Paused && !isBusy[id] {
+		if n.Role == state.RoleWorker && !n.OutsidePool && isKnown && n.Availability != state.Paused && !isBusy[id] {
 			ids = append(ids, id)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/disk/volumedirs"
 	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
+	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/migration"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -42,7 +43,7 @@ func (j *Job) shimGroup(c *manifest.Container, img runtime.Image, mounts []runti
 // isProxy reports whether many sites may depend on a service.
 func isProxy(spec *manifest.Service) bool {
 	isWebPort := func(p manifest.Port) bool { return p.Published == 80 || p.Published == 443 }
-	return spec.UsesDockerAPI() || migration.IsPlainProxy(spec) || slices.ContainsFunc(spec.Ports, isWebPort)
+	return spec.UsesDockerAPI() || data.IsPlainProxy(spec) || slices.ContainsFunc(spec.Ports, isWebPort)
 }
 
 func (j *Job) alwaysRestarts(c *manifest.Container) bool {

@@ -132,7 +132,7 @@ func BlocksStart(v *state.View, old *state.Task, next *manifest.Service, isNew b
 	return holdsAddressOf(v, old, next) || areServers && (sharesData || isExclusive)
 }
 
-// Writer is a task with writable data whose service has left Git.
+// Writer is a task with writable data that a new one wants.
 type Writer struct {
 	Task       *state.Task
 	IsRetained bool   // it runs until a user acts
@@ -166,23 +166,18 @@ func writtenTarget(v *state.View, t *state.Task, mounts []data.Mount, node strin
 
 // HeirWriting is the filter that keeps a rollback from starting a second writer. It returns a task in another stack that
 // runs the same program on the [NewlyMounted] data of a service, as its successor does after a move, or nil.
-// With matchesName, a service of the same name counts too, whatever its image is.
-func HeirWriting(v *state.View, stack string, spec *manifest.Service, mounts []data.Mount, node string, matchesName bool) *Writer {
+func HeirWriting(v *state.View, stack string, spec *manifest.Service, mounts []data.Mount, node string) *Writer {
 	if len(mounts) == 0 || spec.Job() {
 		return nil
 	}
 	for id := range v.Tasks.All() {
 		t := &v.Tasks.Ref(id).Value
 		other := v.FindSpec(t.Spec)
-		if t.Stack == stack || other == nil || other.Job() {
-			continue
-		}
-		l := linkSpecs(spec, other)
-		if isSameProgram := l.keepsRepository() || matchesName && l.passesName(); !isSameProgram {
+		if t.Stack == stack || other == nil || other.Job() || data.ProgramOf(spec.Main()) != data.ProgramOf(other.Main()) {
 			continue
 		}
 		if target := writtenTarget(v, t, mounts, node); target != "" && data.MountAt(other.Main(), target) != nil {
-			return &Writer{Task: t, Target: target}
+			return &Writer{Task: t, Target: target, IsRetained: true}
 		}
 	}
 	return nil

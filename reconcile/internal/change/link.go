@@ -4,7 +4,6 @@ import (
 	"maps"
 	"reflect"
 	"slices"
-	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
@@ -141,15 +140,8 @@ func MayAwaitJob(server, job data.User) bool {
 }
 
 // keepsRepository reports whether both run the same image, whatever its tag or digest.
-func (l link) keepsRepository() bool { return RepositoryOf(l.from.Spec) == RepositoryOf(l.to.Spec) }
-
-// RepositoryOf returns the image of a service without its tag or digest.
-func RepositoryOf(spec *manifest.Service) string {
-	image, _, _ := strings.Cut(spec.Main().Image, "@")
-	if colon := strings.LastIndexByte(image, ':'); colon > strings.LastIndexByte(image, '/') {
-		return image[:colon]
-	}
-	return image
+func (l link) keepsRepository() bool {
+	return data.RepositoryOf(l.from.Spec) == data.RepositoryOf(l.to.Spec)
 }
 
 // resemblance scores the evidence that one service continues the other, the strongest first: the name, the paths of

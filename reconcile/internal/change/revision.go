@@ -134,9 +134,9 @@ func (r *Revision) Predecessors(next data.User) []data.User {
 	}
 	if r.predecessors == nil {
 		r.predecessors = map[string][]data.User{}
-		added := data.GroupBy(r.addedServices(), func(spec *manifest.Service) []string { return []string{RepositoryOf(spec)} })
+		added := data.GroupBy(r.addedServices(), func(spec *manifest.Service) []string { return []string{data.RepositoryOf(spec)} })
 		for _, old := range slices.DeleteFunc(r.removedServices(), r.keepsSuccessor) {
-			for _, key := range r.likeliestSuccessors(old, added[RepositoryOf(old.Spec)]) {
+			for _, key := range r.likeliestSuccessors(old, added[data.RepositoryOf(old.Spec)]) {
 				r.predecessors[key] = append(r.predecessors[key], old)
 			}
 		}
@@ -211,7 +211,7 @@ func hasMoreThanImage(l link, resemblance []int) bool {
 	if resemblance[0]+resemblance[1] > 0 || l.passesEntrance() || l.passesFrontend() {
 		return true
 	}
-	return l.from.Stack == l.to.Stack && ProgramOf(l.from.Spec.Main()) == ProgramOf(l.to.Spec.Main())
+	return l.from.Stack == l.to.Stack && data.ProgramOf(l.from.Spec.Main()) == data.ProgramOf(l.to.Spec.Main())
 }
 
 // hasImageVolumes reports whether the image of a service declares where its data is, which no base image does.

@@ -113,12 +113,14 @@ func Settle(svc *state.Service) {
 	svc.StageAt = time.Time{}
 	svc.Aside = nil
 	svc.Kept = nil
+	svc.IsUndone = false
 }
 
 // SkipRun ends the rollout of a job that must not run again. The tasks of the spec instead stand in for the target's.
 func SkipRun(svc *state.Service, instead string) {
 	svc.Step = state.StepDone
 	svc.Instead = instead
+	svc.IsUndone = false
 }
 
 // HandOver ends the rollout of a service that stops for its successor. It has no stable spec afterwards.

@@ -31,7 +31,7 @@ type backup struct {
 	MaxDowntime  string   `yaml:"maxDowntime" doc:"Longest time that a backup may stop the service. Default 1h."`
 	Exclude      []string `yaml:"exclude" doc:"Container paths of mounts, or of directories in them, that are not backed up."`
 	Include      []string `yaml:"include" doc:"Container paths of host paths and data directories to back up whatever their size."`
-	HostPaths    bool     `yaml:"hostPaths" doc:"Also back up writable host paths, as defaults.backup does."`
+	HostPaths    *bool    `yaml:"hostPaths" doc:"Back up writable host paths. Default true, except with a dump."`
 	MaxSize      string   `yaml:"maxSize" doc:"Leave out a larger host path unless it is included. Default 10g."`
 	BeforeUpdate bool     `yaml:"beforeUpdate" doc:"Take a snapshot before a new image or a job runs in the stack."`
 	ClusterState bool     `yaml:"clusterState" doc:"Also back up the cluster state."`
@@ -62,7 +62,7 @@ type backupVerify struct {
 
 const (
 	maxBackupDays  = 36500
-	defaultMaxSize = "10g"
+	defaultMaxSize = 10 << 30
 )
 
 // backupProblem reports a problem at a key of a service's backup policy.
@@ -151,14 +151,23 @@ func (x *backup) convertSelection(policy *manifest.Backup, fail func(key, format
 	}
 	policy.Exclude = clean("exclude", x.Exclude)
 	policy.Include = clean("include", x.Include)
-	size, err := bytesize.Parse(cmp.Or(x.MaxSize, defaultMaxSize))
+	size, err := bytesize.Parse(cmp.Or(x.MaxSize, strconv.FormatInt(defaultMaxSize, 10)))
 	switch {
 	case err != nil || size <= 0:
 		fail("maxSize", "is %q; use a size such as 50g", x.MaxSize)
-	case x.HostPaths:
+	case x.HostPaths != nil && *x.HostPaths, x.HostPaths == nil && x.MaxSize != "":
 		policy.MaxSize = size
 	case x.MaxSize != "":
-		fail("maxSize", "applies to host paths; add hostPaths: true")
+		fail("maxSize", "applies to host paths; remove it, or hostPaths: false")
+	}
+}
+
+// coverHostPaths extends a service's own policy to its host paths, unless it says otherwise. It needs the mounts.
+func (c *Converter) coverHostPaths(s *manifest.Service) {
+	isHostPath := func(m manifest.Mount) bool { return m.Local() && c.Out.HostPathOf(m.Kind, m.Source) != "" }
+	isDeclared := cmp.Or(c.keysOf(s).Backup, &backup{}).HostPaths != nil || s.Backup.MaxSize > 0
+	if !isDeclared && len(s.Backup.Dump) == 0 && slices.ContainsFunc(mountsOf(s), isHostPath) {
+		s.Backup.MaxSize = defaultMaxSize
 	}
 }
 
@@ -166,6 +175,7 @@ func (x *backup) convertSelection(policy *manifest.Backup, fail func(key, format
 func (c *Converter) warnAboutBackups() {
 	for i := range c.Out.Services {
 		if s := &c.Out.Services[i]; s.Backup != nil {
+			c.coverHostPaths(s)
 			c.warnAboutMounts(s)
 		}
 	}
@@ -213,9 +223,7 @@ func (c *Converter) warnAboutMounts(s *manifest.Service) {
 				warnUncovered(m.Target)
 			case canSaveHostPath && (s.Backup.MaxSize > 0 || slices.Contains(s.Backup.Include, m.Target)):
 				covered = append(covered, m.Target)
-			case canSaveHostPath:
-				c.backupProblem(manifest.Warn, s, "exclude", "lacks %s, whose files are not backed up because it is a host "+
-					"path; add hostPaths: true, or exclude it", m.Target)
+			case canSaveHostPath: // hostPaths: false
 			case m.Kind == manifest.MountBind || hasDevice:
 				hostPaths = append(hostPaths, m.Target)
 			default:

@@ -50,7 +50,7 @@ func (d *DefaultBackup) overriddenBy(x backup) *backup {
 	x.MaxSize = cmp.Or(x.MaxSize, d.MaxSize)
 	x.BeforeUpdate = x.BeforeUpdate || d.BeforeUpdate
 	x.ClusterState = x.ClusterState || d.ClusterState
-	x.HostPaths = true
+	x.HostPaths = new(true)
 	return &x
 }
 
@@ -71,7 +71,7 @@ func (c *Converter) ApplyDefaultBackup() {
 		if c.IsWritten("services", s.Name, Key, "backup", "beforeUpdate") {
 			s.Backup.BeforeUpdate = own.BeforeUpdate
 		}
-		if c.IsWritten("services", s.Name, Key, "backup", "hostPaths") && !own.HostPaths {
+		if own.HostPaths != nil && !*own.HostPaths {
 			s.Backup.MaxSize = 0
 		}
 		if s.Backup.Consistency == manifest.ConsistencyStopped {

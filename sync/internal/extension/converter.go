@@ -110,9 +110,7 @@ func (c *Converter) ApplyScheduling(s *manifest.Service) {
 	s.Exclusive, s.Stateful, s.Partition = x.Exclusive, x.Stateful.On, x.Stateful.Partition
 	s.ShareData, s.KeepUnhealthy = x.ShareData, x.RestartUnhealthy != nil && !*x.RestartUnhealthy
 	s.RestartUnhealthy = x.RestartUnhealthy != nil && *x.RestartUnhealthy
-	if x.Disconnect == string(manifest.KeepOriginal) {
-		s.Disconnect = manifest.KeepOriginal
-	}
+	s.Disconnect = manifest.Disconnect(x.Disconnect)
 	c.applyAutoscale(s, x.Autoscale)
 	c.applyPlacement(s, x)
 	c.applyDisruption(s, x.Disruption)

@@ -52,7 +52,7 @@ type Service struct {
 
 	// The remaining keys apply to the whole task; see TaskKeys.
 	Exclusive  bool     `yaml:"exclusive" doc:"Never run two tasks of a slot at once, even during a network partition."`
-	Disconnect string   `yaml:"disconnect" enum:"keep-original keep-replacement" doc:"Which task stays when a lost node returns. Default keep-replacement."`
+	Disconnect string   `yaml:"disconnect" enum:"keep-original keep-replacement" doc:"Which task stays when a lost node returns. Default keep-replacement. Either lets a single writer of shared storage fail over."`
 	Rollout    *Rollout `yaml:"rollout" doc:"Canary or blue-green rollout, and deadlines."`
 	Stateful   stateful `yaml:"stateful" doc:"Give each task a stable name and its own volumes, and start tasks in order. Also accepts true."`
 	Wave       int      `yaml:"wave" min:"-1000" max:"1000" doc:"Services in a lower wave must be healthy or completed first. Default 0."`
@@ -90,7 +90,7 @@ type Service struct {
 	Affinity     []string `yaml:"affinity" doc:"Services of the stack that must each have a task on the same node."`
 	AntiAffinity []string `yaml:"antiAffinity" doc:"Services of the stack that never share a node with this one."`
 
-	ShareData        bool  `yaml:"shareData" doc:"Let old and new tasks use the same local data during an update. Unsafe for databases."`
+	ShareData        bool  `yaml:"shareData" doc:"Let two tasks write to the same data, as during an update or a failover. Unsafe for databases."`
 	KeepFiles        *bool `yaml:"keepFiles" doc:"Keep what the container wrote outside its mounts when it restarts. Default true, or false with deploy.restart_policy. Compose files only."`
 	RestartUnhealthy *bool `yaml:"restartUnhealthy" doc:"Restart a task that turns unhealthy. Default true, unless other services have joined its network, or it has one replica and the test comes from its image."`
 }

@@ -1,4 +1,4 @@
-package change
+package data
 
 import (
 	"cmp"
@@ -10,10 +10,36 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
+// This file says when two containers are the same program on the same data, as a service and its copy are. Sidecars and
+// backup containers have another image, command or path.
+
+// WriterKey is equal for the mounts of a service and of its copy.
+type WriterKey struct{ Data, target, program string }
+
+// WriterKeyOf returns the key of a service's mount.
+func WriterKeyOf(spec *manifest.Service, m Mount) WriterKey {
+	c := spec.Container(m.Container)
+	if RunsDatabase(c) { // an option can point it to any path
+		m.Target = ""
+	}
+	return WriterKey{m.ID, m.Target, ProgramOf(c)}
+}
+
+// RepositoryOf returns the image of a service without its tag or digest.
+func RepositoryOf(spec *manifest.Service) string { return repositoryOf(spec.Main()) }
+
+func repositoryOf(c *manifest.Container) string {
+	image, _, _ := strings.Cut(c.Image, "@")
+	if colon := strings.LastIndexByte(image, ':'); colon > strings.LastIndexByte(image, '/') {
+		return image[:colon]
+	}
+	return image
+}
+
 // ProgramOf identifies what a container runs: its image without the tag, and the words of its command that name a
 // program or its task. Options and numbers do not count, so a copy on another port is the same program.
 func ProgramOf(c *manifest.Container) string {
-	repository := RepositoryOf(&manifest.Service{Containers: []manifest.Container{{Image: c.Image}}})
+	repository := repositoryOf(c)
 	if RunsDatabase(c) {
 		return repository + " "
 	}

@@ -1,4 +1,4 @@
-package migration
+package data
 
 import (
 	"cmp"
@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -20,7 +19,7 @@ func IsPlainProxy(spec *manifest.Service) bool {
 	}
 	c := spec.Main()
 	args := *cmp.Or(c.Command, new([]string))
-	repository := change.RepositoryOf(spec)
+	repository := RepositoryOf(spec)
 	switch name := path.Base(repository); {
 	case name == "traefik":
 		hasProvider := slices.ContainsFunc(slices.Concat(args, state.Keys(c.Env)), isLabelProvider)
