@@ -132,7 +132,7 @@ compat: check ## compare the recommended Go packages and the released names with
 	@.ci/compat
 
 vuln: check ## check both modules for known vulnerabilities; needs the online database
-	@govulncheck=$$(.ci/tool golang.org/x/vuln/cmd/govulncheck v1.10.0) || exit; failed=0; \
+	@govulncheck=$$(.ci/tool golang.org/x/vuln/cmd/govulncheck v1.11.0) || exit; failed=0; \
 	"$$govulncheck" ./cmd/... || failed=1; \
 	(cd cmd/gitops-render && "$$govulncheck" ./...) || failed=1; \
 	exit $$failed

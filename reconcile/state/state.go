@@ -14,13 +14,11 @@ package state
 
 import (
 	"encoding/json"
+	jsonv2 "encoding/json/v2"
 	"errors"
 	"fmt"
 	"slices"
 	"time"
-
-	jsonv2 "github.com/go-json-experiment/json"
-	jsonv1 "github.com/go-json-experiment/json/v1"
 )
 
 // MaxEntry is the largest command that may be proposed, in bytes.
@@ -249,6 +247,6 @@ func decodeEnvelope(data []byte) (c Command, err error) {
 }
 
 // strictJSON decodes like encoding/json in half the time, and rejects unknown fields.
-var strictJSON = jsonv2.JoinOptions(jsonv1.DefaultOptionsV1(), jsonv2.RejectUnknownMembers(true))
+var strictJSON = jsonv2.JoinOptions(json.DefaultOptionsV1(), jsonv2.RejectUnknownMembers(true))
 
 func decode(data []byte, into any) error { return jsonv2.Unmarshal(data, into, strictJSON) }

@@ -52,7 +52,7 @@ function frameReader(onFrame: (kind: number, payload: Uint8Array) => void) {
     const joined = new Uint8Array(rest.length + chunk.length);
     joined.set(rest);
     joined.set(chunk, rest.length);
-    for (rest = joined; rest.length >= headerSize; ) {
+    for (rest = joined; rest.length >= headerSize;) {
       const header = new DataView(rest.buffer, rest.byteOffset);
       const end = headerSize + header.getUint32(1);
       if (rest.length < end) break;
