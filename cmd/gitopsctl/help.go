@@ -97,6 +97,7 @@ func (c *cli) addCommands(root *cobra.Command) {
 	addExamples(root)
 	usage.Advise(root, dockerVerbs)
 	usage.Tell(root)
+	usage.ShortenSwitches(root)
 }
 
 // overview is the help of the root. Unless all is set, it describes only the first group and names the others.

@@ -35,6 +35,7 @@ directory is given.`,
 	root.CompletionOptions.DisableDefaultCmd = true
 	groupAgentFlags(root)
 	usage.Tell(root)
+	usage.ShortenSwitches(root)
 	return root
 }
 

@@ -31,7 +31,7 @@ func describeFields(path string, t reflect.Type, above []reflect.Type) []string 
 	case slices.Contains(above, t):
 		return []string{path + " recursive"}
 	case isA(reflect.TypeFor[encoding.TextMarshaler]()), isA(reflect.TypeFor[json.Marshaler]()):
-		return []string{path + " " + t.String()}
+		return []string{path + " " + strings.Replace(t.String(), "jsontext.Value", "json.RawMessage", 1)} // its alias
 	case t.Kind() == reflect.Slice, t.Kind() == reflect.Array:
 		return describeFields(path+"[]", t.Elem(), above)
 	case t.Kind() == reflect.Map:

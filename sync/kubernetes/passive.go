@@ -165,6 +165,8 @@ var passiveFields = []passive{
 		"Volume.downwardAPI.defaultUser Volume.projected.defaultUser Volume.projected.sources[].clusterTrustBundle " +
 		"Volume.projected.sources[].podCertificate VolumeItem.user VolumeItem.resourceFieldRef " +
 		"NodeSelectorTerm.matchFields PodAffinityTerm.matchLabelKeys PodAffinityTerm.mismatchLabelKeys " +
+		"Deployment.spec.scheduling PodSpec.podNetwork PodSpec.securityContext.seccompProfile.oci Container.hostCgroupNamespace " +
+		"Container.securityContext.cgroupOptions Container.securityContext.seccompProfile.oci " +
 		"PodAffinityTerm.namespaceSelector", refused, "is not supported; remove it"},
 	{"Claim.dataSource Claim.dataSourceRef", refused,
 		"would fill the volume from elsewhere; to start empty, list the kind that it names under skip: in gitops.yaml"},

@@ -3,10 +3,12 @@ package yamlfile
 import (
 	"bytes"
 	"cmp"
+	"errors"
 	"regexp"
-	"strconv"
 	"strings"
 	"unicode/utf8"
+
+	"go.yaml.in/yaml/v4"
 
 	"github.com/gitopsd/gitopsd/sync/internal/diag"
 )
@@ -33,33 +35,15 @@ var syntaxHints = []struct {
 	{parser: "control characters", hint: "the file contains a control character; remove it"},
 }
 
-var linePattern = regexp.MustCompile(`line (\d+)(?:, column \d+)?:? ?`)
-
-var offsetPattern = regexp.MustCompile(`^offset (\d+): `)
-
 // Explain converts an error of the YAML library to a fault with a line and a hint.
 func Explain(err error, data []byte) *diag.Fault {
-	text := strings.TrimPrefix(err.Error(), "yaml: ")
-	text = strings.TrimPrefix(text, "load errors: ")
-	text, _, _ = strings.Cut(text, "\n")
-	// The parser counts lines from 0, and prints line 0 as an unknown position.
-	text = strings.ReplaceAll(text, "<unknown position>", "line 0")
-	line, first := 0, 0
-	if m := offsetPattern.FindStringSubmatch(text); m != nil {
-		at, _ := strconv.Atoi(m[1])
-		line, text = diag.LineAt(data, at), text[len(m[0]):]
-	}
-	// The parser prints the start of the enclosing construct, then the position of the error.
-	if all := linePattern.FindAllStringSubmatchIndex(text, -1); all != nil {
-		m := all[len(all)-1]
-		line, _ = strconv.Atoi(text[m[2]:m[3]])
-		first, _ = strconv.Atoi(text[all[0][2]:all[0][3]])
-		if strings.HasPrefix(text, "while parsing") {
-			line++ // yaml v4.0.0-rc.4 counts from 0 in errors of its parser, from 1 in those of its scanner
+	text, line, first := strings.TrimPrefix(err.Error(), "yaml: "), 0, 0
+	if e, ok := errors.AsType[*yaml.LoadError](err); ok {
+		text, line = e.Message, e.Mark.Line
+		if e.Stage == yaml.ReaderStage { // it knows no lines
+			line = diag.LineAt(data, e.Mark.Index)
 		}
-		if rest := strings.TrimSpace(text[m[1]:]); rest != "" {
-			text = rest
-		}
+		first = cmp.Or(e.ContextMark.Line, line) // the start of the enclosing construct
 	}
 	lines := bytes.Split(data, []byte("\n"))
 	if strings.Contains(text, "cannot start any token") && line > 0 && line <= len(lines) &&
