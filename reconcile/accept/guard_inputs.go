@@ -122,11 +122,15 @@ func emptyMounts(stack *manifest.Stack, inputs []manifest.MissingInput) (empty [
 	return empty
 }
 
-// hasWriter reports whether a service of the stack can fill a read-only mount.
+// hasWriter reports whether a service of the stack can fill a read-only mount, also through a directory that contains it.
 func hasWriter(stack *manifest.Stack, m manifest.Mount) bool {
 	m.ReadOnly = false
 	read, _ := data.MountOf(stack, "", m)
+	fills := func(other manifest.Mount) bool {
+		written, isWritable := data.MountOf(stack, "", other)
+		return isWritable && read.Overlaps(written)
+	}
 	return slices.ContainsFunc(stack.Services, func(s manifest.Service) bool {
-		return slices.ContainsFunc(data.Mounts(stack, &s, nil), read.Overlaps)
+		return slices.ContainsFunc(s.Containers, func(c manifest.Container) bool { return slices.ContainsFunc(c.AllMounts(), fills) })
 	})
 }
