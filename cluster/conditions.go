@@ -49,7 +49,11 @@ func stoppedAgents(v *state.View, seen []nodes.Sighting) (out []api.Notice) {
 func overcommittedNodes(v *state.View) (out []api.Notice) {
 	reasons := reconcile.Overcommitted(v)
 	for _, node := range state.Keys(reasons) {
-		out = append(out, api.Notice{Node: node, Reason: reasons[node], Action: "lower the reservations in Git"})
+		notice := api.Notice{Node: node, Reason: reasons[node].Reason, Action: "lower the reservations in Git"}
+		if reasons[node].IsOnlyCPU {
+			notice.Severity = api.SeverityInfo
+		}
+		out = append(out, notice)
 	}
 	return out
 }

@@ -78,7 +78,7 @@ func (w Workload) privileges(c *manifest.Container) (out []privilege) {
 		if name := w.hostMount(m); name != "" {
 			onHost(true, "access to "+name)
 			onHost(!m.ReadOnly, "write access to "+name)
-			onHost(m.Propagation == "shared" || m.Propagation == "rshared", "mount propagation to "+name)
+			onHost(m.IsShared(), "mount propagation to "+name)
 		}
 	}
 	for _, n := range w.Stack.Networks {

@@ -111,7 +111,7 @@ func (s *serviceRun) placeOneOff(t *state.Task, target, spec *manifest.Service, 
 	if why := cmp.Or(s.pendingVolumeRemoval(spec, t.Slot), s.lockedVolume(spec, t.Slot)); why.ID != "" {
 		return why
 	}
-	ask := schedule.Ask{Service: s.key, Spec: spec, Platforms: platforms}
+	ask := schedule.Ask{Service: s.key, Spec: spec, Platforms: platforms, MayOvercommit: s.mayOvercommit(target, 1)}
 	if !target.IsGlobal() {
 		if why := s.restrictToData(&ask, t.Slot); why.ID != "" {
 			return why

@@ -50,6 +50,8 @@ func (s *serviceRun) wouldStableFit(svc *state.Service) bool {
 			Node:      s.slotNodes[slot],
 			Spec:      stable,
 			Platforms: s.ix.platforms(svc.Stable),
+
+			MayOvercommit: s.mayOvercommit(stable, slot),
 		}
 		if s.board().Place(ask).Node != "" {
 			return true

@@ -136,6 +136,7 @@ func (s *stackRun) watchRemoval(isLast bool) bool {
 // updateExemptions decides which failures of checks, ports and sites do not count against the service's tasks.
 func (s *serviceRun) updateExemptions(svc *state.Service) {
 	svc.WaivedCheck = answers.WaivedCheck(s.v, s.key, svc)
+	svc.HasServed = answers.HasServed(s.v, s.key, svc)
 	svc.AcceptedPorts = answers.StillAccepted(s.v, s.key, svc)
 	if svc.Step == state.StepUpdating && s.hasSites() {
 		target := s.v.ServiceSpec(svc.Target)

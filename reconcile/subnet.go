@@ -253,9 +253,13 @@ func (d *decision) subnet(where place, n *state.Network, chosen []address.Subnet
 		case err == nil && (!p.IsValid() || p.Bits() >= have.Bits()):
 			return have, state.Reason{}
 		case !p.IsValid():
+			advice := "remove unused networks, or let several stacks share one"
+			if d.v.Nodes.Len() > 1 {
+				advice = "remove unused networks, or add a node with a larger block (--block-bits)"
+			}
 			return p, plan.Reasonf(catalog.NetworkFull, "network %s has no subnet on %s: the node's block %s is used up by %s",
 				where.network, d.v.NodeName(where.node), block, state.Count(len(others), "network")).
-				Advise("remove unused networks, or add a node with a larger block (--block-bits)")
+				Advise("%s", advice)
 		}
 	}
 	byNode := map[string]string{}

@@ -182,6 +182,12 @@ func (s *serviceRun) createTask(svc *state.Service, target *manifest.Service, m 
 		place, victims = s.preempt(ask, m.Slot, place)
 		m.Ready = true
 	}
+	if place.Node == "" && s.mayOvercommit(target, m.Slot) {
+		ask.MayOvercommit = true
+		if next := s.board().Place(ask); next.Node != "" {
+			place = next
+		}
+	}
 	if place.Node == "" {
 		s.recordUnplaced(svc, m.Slot, cmp.Or(s.inactiveHome(ask, m.Slot), s.refusalReason(place)))
 		return nil

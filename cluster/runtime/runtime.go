@@ -4,6 +4,7 @@ package runtime
 
 import (
 	"context"
+	"iter"
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/runtime/console"
@@ -22,7 +23,19 @@ type LayerKeeper interface {
 	RemoveLayer(ctx context.Context, layer string) error
 	// LayerDir returns a directory with only the files that containers have written, or "".
 	LayerDir(ctx context.Context, layer string) (string, error)
+	// KeepOwnLayer lets the layer of a container that was created without one outlive it. Its name is the container's ID.
+	KeepOwnLayer(ctx context.Context, id string) error
 }
+
+// VolumeFiller is an optional interface of a [Runtime]. Without it, the first container of a volume fills it.
+type VolumeFiller interface {
+	// FillVolume does for a mount what [HostMount.CopyUp] does, with one directory after another. It takes the next one
+	// only while the volume is empty, and returns the first error.
+	FillVolume(ctx context.Context, volume HostMount, from iter.Seq2[ImageDir, error]) error
+}
+
+// ImageDir is a directory of an image that is on this node.
+type ImageDir struct{ Image, Digest, Platform, Path string }
 
 // Signaler is an optional interface of a [Runtime]. Without it, files cannot be reloaded.
 type Signaler interface {

@@ -26,7 +26,7 @@ func (w *Worker) startAction(
 	m.Busy = true
 	j := taskrun.Job{
 		Host: &w.host, Action: action, Images: maps.Clone(m.images), Nets: maps.Clone(w.networks),
-		NetworkErrs: w.networkErrors, View: view, LateHooks: &sync.WaitGroup{},
+		NetworkErrs: w.networkErrors, View: view, LateHooks: &sync.WaitGroup{}, Sources: maps.Clone(m.sources),
 	}
 	if m.hostNames != nil {
 		j.HostNames = *m.hostNames
@@ -67,7 +67,7 @@ func (w *Worker) startAction(
 		touched = append(touched, taskrun.ContainerID(j.Task.ID, c.Name, j.Task.Spec.Name, action.Attempt))
 	}
 	actionCtx := ctx
-	if action.Verb == converge.Pull || action.Verb == converge.Create {
+	if action.Verb == converge.Pull || action.Verb == converge.Attach || action.Verb == converge.Create {
 		actionCtx, m.preparing = newPreparation(ctx, w.lastReports[action.Task].Reason)
 	}
 	group.Go(func() {
@@ -85,6 +85,7 @@ func (w *Worker) startAction(
 		}
 		w.post(ctx, func() {
 			w.recordResult(action, &j.Task.Spec, m, out)
+			m.sources = j.Sources
 			if action.Attempt > 0 {
 				m.hookWarning = hookWarning
 			}
@@ -130,6 +131,8 @@ func (w *Worker) recordResult(a converge.Action, spec *manifest.Service, m *task
 		m.Images[name] = img.Digest
 	}
 	switch a.Verb {
+	case converge.Attach:
+		m.Network = true
 	case converge.Create:
 		m.Network = true
 		m.Health, m.Beside, m.Why, m.Takes, m.TakeWhy = state.HealthUnknown, nil, "", state.HealthUnknown, ""

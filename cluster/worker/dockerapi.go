@@ -15,7 +15,7 @@ const maxExposedPorts = 64
 // UseDockerAPI sets the API for mounts of docker.sock. Call it before [Worker.Run].
 func (w *Worker) UseDockerAPI(api taskrun.DockerAPI) { w.host.DockerAPI = api }
 
-// reportDockerFacts adds the start time and the images' ports to the reports. They change only
+// reportDockerFacts adds the start time and the images' ports and checks to the reports. They change only
 // while a task runs, so they cause no report of their own.
 func (w *Worker) reportDockerFacts(view *state.View, assigned []converge.Assignment) {
 	if view.Format < state.RecordsFormat {
@@ -29,6 +29,9 @@ func (w *Worker) reportDockerFacts(view *state.View, assigned []converge.Assignm
 		if report.Running() && !isKnown {
 			main := w.containersByID[taskrun.ContainerID(a.ID, a.Service, a.Service, report.Attempt)]
 			report.StartedUnix, report.Exposed = max(main.StartedAt.Unix(), 0), w.imagePorts(a.ID)
+		}
+		if report.Running() && report.Health == state.HealthHealthy {
+			report.PassesImageCheck = w.memoryOf(a.ID).images[a.Spec.Main().Name].Config.Health != nil
 		}
 		w.lastReports[a.ID] = report
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/runtime"
+	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -21,8 +22,9 @@ type taskMemory struct {
 
 	checks  map[checkKind]*runningCheck
 	images  map[string]runtime.Image
-	sockets *socketWatch // nil unless the task runs and its sockets are reported
-	ended   int          // newest attempt whose exit is in Ends
+	sources map[string]taskrun.Sources // by container name
+	sockets *socketWatch               // nil unless the task runs and its sockets are reported
+	ended   int                        // newest attempt whose exit is in Ends
 	// joinedOOM is when a joined service last ran out of memory.
 	joinedOOM time.Time
 	// hookWarning is the failure of a post_start hook that did not end the attempt.
@@ -40,6 +42,7 @@ func (w *Worker) memoryOf(task string) *taskMemory {
 	m := w.memory[task]
 	if m == nil {
 		m = &taskMemory{images: map[string]runtime.Image{}, checks: map[checkKind]*runningCheck{}}
+		m.sources = map[string]taskrun.Sources{}
 		w.memory[task] = m
 	}
 	return m

@@ -122,8 +122,19 @@ func (w *Worker) withoutEarlyCreations(actions []converge.Action, assigned map[s
 		return false
 	}
 	return slices.DeleteFunc(slices.Clone(actions), func(a converge.Action) bool {
-		return a.Verb == converge.Create && slices.ContainsFunc(assigned[a.Task].Spec.Networks, isBeingFreed)
+		attaches := a.Verb == converge.Attach || a.Verb == converge.Create
+		return attaches && slices.ContainsFunc(assigned[a.Task].Spec.Networks, isBeingFreed)
 	})
+}
+
+// markNodeLookups sets [converge.Assignment.KeepsNodeLookups], so that an upgrade takes no resolver from a running task.
+func (w *Worker) markNodeLookups(assigned map[string]*converge.Assignment) {
+	for _, c := range w.containers {
+		isMain := func(a *converge.Assignment) bool { return a != nil && c.Name == a.Spec.Main().Name }
+		if a := assigned[c.Task]; isMain(a) && c.Phase == converge.Running {
+			a.KeepsNodeLookups = w.containersByID[c.ID].Labels[taskrun.LabelOwnLookups] == ""
+		}
+	}
 }
 
 // checkPeerOverlap rejects a network whose subnet contains another node's address. Its bridge would take the traffic to

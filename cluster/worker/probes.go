@@ -10,6 +10,7 @@ import (
 	"net"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/grpc"
@@ -142,6 +143,9 @@ func (w *Worker) checkExec(
 		return fmt.Errorf("%w; fix `healthcheck:`, or turn it off with `healthcheck: {disable: true}`", err)
 	case err != nil:
 		return err
+	case code != 0 && strings.Contains(out.LastLine(), "refused") && strings.Contains(strings.Join(command, " "), "localhost"):
+		return fmt.Errorf("the health check exited with %d%s (localhost may be ::1; if the program listens only on IPv4, "+
+			"write 127.0.0.1)", code, out.LastLine())
 	case code != 0:
 		return fmt.Errorf("the health check exited with %d%s", code, out.LastLine())
 	}

@@ -235,6 +235,7 @@ func (w *Worker) step(ctx context.Context, group *sync.WaitGroup, view *state.Vi
 	for i := range assigned {
 		byID[assigned[i].ID] = &assigned[i]
 	}
+	w.markNodeLookups(byID)
 	w.recordExits(byID)
 	w.adoptImages(ctx, byID)
 	w.gateOnData(view, assigned)

@@ -108,6 +108,24 @@ func WaivedCheck(v *state.View, key string, svc *state.Service) string {
 	return svc.WaivedCheck // for a rollback
 }
 
+// HasServed returns the next value of [state.Service.HasServed].
+func HasServed(v *state.View, key string, svc *state.Service) bool {
+	if svc.HasServed || v.Format < state.WorkersFormat || !imagecheck.MayBeWorker(v.ServiceSpec(svc.Target)) {
+		return svc.HasServed
+	}
+	for id, t := range v.TasksOf(key) {
+		r := lookup.Report(v, id)
+		listens := r.Sockets != nil && len(r.Sockets.Open)+len(r.Sockets.Loopback)+len(r.Sockets.IPv6Only) > 0
+		if listens || r.PassesImageCheck || slices.ContainsFunc(sites.Of(v, t.Value.Stack), func(s state.Site) bool {
+			return s.Service == t.Value.Service
+		}) {
+			return true
+		}
+	}
+	stable := v.ServiceSpec(svc.Stable)
+	return len(stable.Ports)+len(stable.Routes) > 0
+}
+
 func hasOnlyInheritedCheck(spec *manifest.Service) bool {
 	return imagecheck.IsUnpassed(spec, &state.Report{Phase: state.PhaseRunning, Health: state.HealthStarting})
 }

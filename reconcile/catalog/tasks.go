@@ -47,6 +47,7 @@ const (
 	ServiceDown         = "service.down"
 	ServiceStopped      = "service.stopped"
 	TaskAttempts        = "task.attempts"
+	TaskCheckIgnored    = "task.check-ignored"
 	TaskCrashLoop       = "task.crash-loop"
 	TaskCreate          = "task.create"
 	TaskCredentials     = "task.credentials"
@@ -129,6 +130,7 @@ var taskRows = map[string]Row{
 	ServiceDown:                {Alert: Usual},
 	ServiceStopped:             {Alert: Stop},
 	TaskAttempts:               {Alert: Usual, Fault: FaultChange, EndedBy: ByCommit, next: seeLogs},
+	TaskCheckIgnored:           {Alert: Silent},
 	TaskCrashLoop:              {Alert: Symptom, Fault: FaultChange, EndedBy: ByCommit, Class: ClassCrash | ClassSymptom, next: seeLogs},
 	TaskCreate:                 {Alert: Usual},
 	TaskCredentials:            {Alert: Usual},

@@ -41,6 +41,10 @@ type Assignment struct {
 	MayMigrate func() bool
 	// SparesUnhealthy is [state.Stack.SparesUnhealthy].
 	SparesUnhealthy bool
+	// IsWorker is [IsWorker] for its service.
+	IsWorker bool
+	// KeepsNodeLookups is set while it has a running container that was created when the node sent all its DNS queries.
+	KeepsNodeLookups bool
 	// Lease is when an exclusive task's lease expires, on the node's clock. It cannot start without one.
 	Lease time.Time
 	// Report means that drift is reported but not corrected. Ignore lists field paths, such as
@@ -161,6 +165,7 @@ type Verb string
 // The verbs.
 const (
 	Pull   Verb = "pull"   // pull the task's images
+	Attach Verb = "attach" // pull, and create the network, for containers that must not be created yet
 	Create Verb = "create" // remove earlier attempts, then create the network, mounts and containers
 	Start  Verb = "start"  // run the created containers, in order
 	Kill   Verb = "kill"   // stop the containers of an unhealthy attempt; it is then restarted like any that ended

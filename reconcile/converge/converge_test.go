@@ -446,6 +446,8 @@ func (h *host) perform(a converge.Action) {
 		for _, c := range h.a.Spec.Containers {
 			h.mem.Images[c.Name] = "sha256:" + c.Name
 		}
+	case converge.Attach:
+		h.mem.Network = true
 	case converge.Create:
 		h.containers = slices.DeleteFunc(h.containers, has)
 		for _, c := range h.a.Spec.Containers {

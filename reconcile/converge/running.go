@@ -6,6 +6,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/compat/sentence"
 	"github.com/gitopsd/gitopsd/reconcile/internal/imagecheck"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -123,7 +124,12 @@ func (a *Assignment) RestartsUnhealthy() bool {
 }
 
 func (a *Assignment) inheritsCheck() bool {
-	return a.SparesUnhealthy && imagecheck.IsInherited(&a.Spec)
+	return a.IsWorker || a.SparesUnhealthy && imagecheck.IsInherited(&a.Spec)
+}
+
+// IsWorker reports whether the health check of a task's image is taken to be meant for another command.
+func IsWorker(v *state.View, t *state.Task) bool {
+	return imagecheck.IsWorker(v, lookup.Service(v, t.Key()), t)
 }
 
 func (p *taskPlanner) adviseOnNeverPassed() string {

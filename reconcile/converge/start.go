@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -34,7 +35,8 @@ func (p *taskPlanner) planMissing(rep state.Report) state.Report {
 	return p.planCreate(rep, p.a.Last.Attempt+1, 0, p.a.Last.Failures)
 }
 
-// planCreate creates an attempt. Containers are created ahead of their start, to shorten it.
+// planCreate creates an attempt. Containers are created ahead of their start, which shortens it, and finds a wrong command
+// while the old task still serves. But creation binds the mounts, so it waits for whatever prepares those.
 func (p *taskPlanner) planCreate(rep state.Report, attempt, streak, failures int) state.Report {
 	if t := p.mem.Trouble; t != nil {
 		rep.Reason = t.Reason // until a retry succeeds; rep.Ended says why the previous attempt ended
@@ -62,12 +64,30 @@ func (p *taskPlanner) planCreate(rep state.Report, attempt, streak, failures int
 		return rep
 	case awaitsFiles:
 		return rep
-	case isJoined && p.a.Gate.ID != "":
-		rep.Phase, rep.Reason = state.PhaseWaiting, p.a.Gate
-		return rep
+	case Gated(p.a.Gate) || isJoined && p.a.Gate.ID != "" || p.awaitsUnmount():
+		return p.planAttach(rep)
 	}
 	p.emit(Create, Action{Attempt: attempt, Streak: streak, Failures: failures, Containers: ids(p.all)})
 	return rep
+}
+
+// planAttach prepares all but the containers of a task.
+func (p *taskPlanner) planAttach(rep state.Report) state.Report {
+	switch {
+	case !p.mem.Network || p.mem.Trouble != nil:
+		p.emit(Attach, Action{})
+	case p.a.Desired != state.DesiredRun:
+		rep.Phase = state.PhaseCreated
+	default:
+		rep.Phase, rep.Reason, rep.Retry = state.PhaseWaiting, p.a.Gate, false
+	}
+	return rep
+}
+
+// awaitsUnmount reports whether the task's predecessor may still have a file system mounted below one of its sources. A
+// new container would bind that, and then mount its own where nobody sees it.
+func (p *taskPlanner) awaitsUnmount() bool {
+	return p.a.Desired != state.DesiredRun && lookup.HasMount(&p.a.Spec, manifest.Mount.IsShared)
 }
 
 // sharesAddress reports whether another task may hold this task's address: either the address is

@@ -48,7 +48,9 @@ func (d *DryRun) warnOfOvercommit(steps []plan.Step, before, after *state.View) 
 				return holders[state.SlotKey(key, t.Slot)].Node == excess.Node
 			})
 			amount := nodes.Reserved(next)[excess.Resource]
-			isInvolved := amount > nodes.Reserved(was)[excess.Resource] || amount > 0 && s.Action == plan.ActReplace
+			isRaised := amount > nodes.Reserved(was)[excess.Resource]
+			isHarmless := excess.IsCPU() && after.Nodes.Len() == 1 && next.ContainerFiles != "" // it starts anyway
+			isInvolved := isRaised || amount > 0 && s.Action == plan.ActReplace && !isHarmless
 			if isThere && isInvolved {
 				s.Warnings = append(s.Warnings, plan.Reasonf(catalog.NodeOvercommitted,
 					"%s overcommits node %s: its tasks reserve %s", key, after.NodeName(excess.Node), excess.Amounts))

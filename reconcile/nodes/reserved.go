@@ -55,6 +55,9 @@ type Excess struct {
 	Amounts        string // such as "4 CPUs, and it has 2"
 }
 
+// IsCPU reports whether the resource is CPU time.
+func (e Excess) IsCPU() bool { return e.Resource == cpus }
+
 // Excesses lists what the holders overcommit, by node and resource. It leaves out the nodes that are gone.
 func Excesses(v *state.View, holders map[string]Holder) (all []Excess) {
 	totals := map[string]map[string]int64{}

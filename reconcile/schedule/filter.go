@@ -21,14 +21,15 @@ type demand struct {
 	parseErr    error // set if a stored constraint cannot be parsed; no node matches then
 	spread      []manifest.Spread
 
-	home     string // ID of the node with the slot's local data
-	homeName string // the name of that node
-	stays    bool
-	cpu      manifest.CPU
-	memory   manifest.Bytes
-	generic  []amount
-	ports    []manifest.Port // published ports, normalized by lookup.HostSide
-	donors   []string        // from the request
+	home        string // ID of the node with the slot's local data
+	homeName    string // the name of that node
+	stays       bool
+	overcommits bool
+	cpu         manifest.CPU
+	memory      manifest.Bytes
+	generic     []amount
+	ports       []manifest.Port // published ports, normalized by lookup.HostSide
+	donors      []string        // from the request
 
 	near, apart []neighbor // by affinity and anti-affinity; only a query sets them
 }
@@ -66,6 +67,9 @@ func demandOf(a *Ask) demand {
 		}
 	}
 	d.cpu, d.memory, d.generic = reservations(a.Spec)
+	if d.overcommits = a.overcommits; d.overcommits {
+		d.cpu, d.memory = 0, 0
+	}
 	for _, p := range a.Spec.Ports {
 		if p.Published != 0 {
 			d.ports = append(d.ports, lookup.HostSide(p))

@@ -14,6 +14,11 @@ func (b *Board) Place(a Ask) Placement {
 	b.adjustHandovers(&a, -1)
 	q := b.openQuery(&a)
 	out := b.place(q, &a)
+	if out.Refusal != "" && a.MayOvercommit && b.hasOneNodeFor(&q.demand, &a) {
+		a.overcommits = true
+		q = b.openQuery(&a)
+		out = b.place(q, &a)
+	}
 	if out.Refusal != "" {
 		hint := b.surgeHint(q, &a)
 		out.Refusal, out.Crowded = out.Refusal+hint, hint != ""
@@ -183,4 +188,20 @@ func (b *Board) refuse(q *query, i, from int, t *tally) bool {
 
 func (b *Board) refusal(t *tally) Placement {
 	return Placement{Refusal: t.summary(len(b.nodes))}
+}
+
+// hasOneNodeFor reports whether no second node could ever take a task that reserves CPU or memory. Absent and drained
+// nodes count, because they may return.
+func (b *Board) hasOneNodeFor(d *demand, a *Ask) bool {
+	if d.cpu == 0 && d.memory == 0 {
+		return false
+	}
+	possible := 0
+	for i := range b.nodes {
+		refuses := func(f filter) bool { return f.refuses(d, &b.nodes[i]) }
+		if !slices.ContainsFunc(filters[constraintFilter:staticFilters], refuses) {
+			possible++
+		}
+	}
+	return possible == 1 || a.Home != "" || a.Spec.IsGlobal()
 }

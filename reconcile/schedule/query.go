@@ -95,7 +95,7 @@ func (b *Board) openQuery(a *Ask) *query {
 
 // isFor reports whether the query can answer a request. Neighbors may have moved since it was opened.
 func (q *query) isFor(a *Ask) bool {
-	return len(q.near)+len(q.apart) == 0 && q.service == a.Service && q.spec == a.Spec &&
+	return len(q.near)+len(q.apart) == 0 && q.service == a.Service && q.spec == a.Spec && q.overcommits == a.overcommits &&
 		slices.Equal(q.platforms, a.Platforms) && slices.Equal(q.donors, a.Donors)
 }
 

@@ -81,6 +81,8 @@ type Ask struct {
 	// ReusesRoom lets the task have the reservations of a running one in Instead, on its Home or Node. That node may
 	// seem overfull, because it counts both tasks of every other slot that is being replaced.
 	ReusesRoom bool
+	// MayOvercommit lets a task that has only one possible node go without room for its CPU and memory reservations.
+	MayOvercommit bool
 	// Beside lists tasks that keep running until this one is ready.
 	Beside []Held
 	// Claimed lists, for services that this one avoids, the nodes that they need even while they have no task there.
@@ -90,6 +92,8 @@ type Ask struct {
 	// Handovers has the old and the new spec of each other slot whose new task starts only after the old one has stopped.
 	// Such a pair counts once toward the quota.
 	Handovers [][2]*manifest.Service
+
+	overcommits bool // the second try of MayOvercommit
 }
 
 // Held is an existing task on a node.

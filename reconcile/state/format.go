@@ -28,10 +28,11 @@ const OldestPeerFormat = 14
 
 // Each of these is the first log format with what its comment names.
 const (
-	InputsFormat = 15 // [Stack.Lacks]
-	PoolFormat   = 15 // [Node.OutsidePool]
-	EditsFormat  = 15 // nodes that tell a program's edits from what it writes when it is deployed
-	ProofFormat  = 15 // [Copy.Release] and [Stack.Proven]
+	InputsFormat  = 15 // [Stack.Lacks]
+	PoolFormat    = 15 // [Node.OutsidePool]
+	EditsFormat   = 15 // nodes that tell a program's edits from what it writes when it is deployed
+	ProofFormat   = 15 // [Copy.Release] and [Stack.Proven]
+	WorkersFormat = 15 // [Service.HasServed] and [Report.PassesImageCheck]
 )
 
 // A node also runs under an older leader, so its worker and its status still ask for these formats. Each is the first

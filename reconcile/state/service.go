@@ -120,6 +120,9 @@ type Service struct {
 	Sharers []string `json:"sharers,omitempty" since:"15"`
 	// IsUndone is set while a job runs again because a restore has undone its work. What awaits it stays stopped.
 	IsUndone bool `json:"undone,omitempty" since:"15"`
+	// HasServed is set once a service that may be a worker has listened on a port, had a site, or passed the health
+	// check of its image. Until then, that check decides nothing.
+	HasServed bool `json:"served,omitempty" since:"15"`
 }
 
 // Review is the analysis of a service that has got new values without its steps. Its lists have the metrics of all steps.
@@ -172,7 +175,7 @@ func (s *Service) Equal(o *Service) bool {
 		s.WaivedCheck == o.WaivedCheck && slices.Equal(s.AcceptedPorts, o.AcceptedPorts) && s.MayMigrate == o.MayMigrate &&
 		s.SkipsSteps == o.SkipsSteps && s.FormerStable == o.FormerStable && s.Placed == o.Placed &&
 		s.FailedStable == o.FailedStable && equalPointees(s.Review, o.Review) && s.LastDownSeconds == o.LastDownSeconds &&
-		slices.Equal(s.Sharers, o.Sharers) && s.IsUndone == o.IsUndone
+		slices.Equal(s.Sharers, o.Sharers) && s.IsUndone == o.IsUndone && s.HasServed == o.HasServed
 }
 
 // IsAsleep reports whether the service is scaled to zero until its next request. A new target wakes it, so that the

@@ -172,6 +172,8 @@ type Report struct {
 	Warning Reason `json:"warning,omitzero" since:"14"`
 	// Outage is the latest period in which the task did not serve.
 	Outage Outage `json:"outage,omitzero" since:"14"`
+	// PassesImageCheck tells a task that passes the health check of its image from one that has no check.
+	PassesImageCheck bool `json:"passesImageCheck,omitempty" since:"15"`
 }
 
 // Outage spans the failures of a task that follow each other closely. Its times are seconds on the node's clock.

@@ -89,7 +89,7 @@ func (w writer) service(s *Service) writer {
 	if len(s.Sharers) > 0 {
 		w = w.key("sharers").value(s.Sharers)
 	}
-	w = w.valueIfSet("undone", s.IsUndone, true)
+	w = w.valueIfSet("undone", s.IsUndone, true).valueIfSet("served", s.HasServed, true)
 	return append(w, '}')
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/internal/dependency"
+	"github.com/gitopsd/gitopsd/reconcile/internal/imagecheck"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/probation"
 	"github.com/gitopsd/gitopsd/reconcile/internal/transition"
@@ -35,6 +36,7 @@ type statusBuilder struct {
 
 	problem, crashLoop, drift, stopped state.Reason // each of one task
 	failedCheck                        state.Reason // of a task that serves nevertheless
+	foreignCheck                       state.Reason // of a worker
 	// The tasks of a slot are adjacent in the task table, so remembering the last slot counts each once.
 	updatedSlot, readySlot int
 	oneShots               int // slots whose command finished, although the service is not declared as a job
@@ -127,6 +129,7 @@ func (b *statusBuilder) addHealth() {
 		st.worsen(Suspended)
 		st.Reason = cmp.Or(st.Reason, b.stopped)
 	}
+	st.Reason = cmp.Or(st.Reason, b.foreignCheck)
 }
 
 // addTasks lists the tasks of the service and counts the current ones.
@@ -181,9 +184,7 @@ func (b *statusBuilder) countTask(t *TaskStatus) {
 	standsIn := svc.Instead != "" && t.Spec == svc.Instead
 	serves := t.Report.Ready() && t.Desired == state.DesiredRun && answers.Listens(&t.Task, &t.Report, svc, b.target)
 	if t.Desired == state.DesiredRun && t.Report.Running() && !t.Report.Ready() {
-		serves, b.failedCheck = answers.ServesUnchecked(b.v, t.Key())
-		isAwaited := svc.Step == state.StepUpdating && b.failedCheck.ID == "" // its rollout still waits for the check
-		serves = serves && !isAwaited
+		serves = b.servesUnready(t)
 	}
 	isUpdated := t.Spec == svc.Target && t.Restart >= svc.Restart && (serves || !b.hasServingPredecessor(t))
 	if (isUpdated || standsIn) && t.Slot != b.updatedSlot {
@@ -195,6 +196,20 @@ func (b *statusBuilder) countTask(t *TaskStatus) {
 	}
 	b.addFindings(t, standsIn || serves)
 	b.countReady(t, standsIn || serves)
+}
+
+// servesUnready reports whether a running task that is not ready does its work, and notes why it is not.
+func (b *statusBuilder) servesUnready(t *TaskStatus) (serves bool) {
+	if imagecheck.IsForeign(b.v, &b.svc, &t.Task, &t.Report) {
+		if imagecheck.HasFailed(&t.Report) {
+			b.foreignCheck = plan.Reasonf(catalog.TaskCheckIgnored, "the health check of its image does not pass, and is ignored: "+
+				"it has its own command, and has never listened on a port").Advise("to remove this note, set `healthcheck: {disable: true}`")
+		}
+		return true
+	}
+	serves, b.failedCheck = answers.ServesUnchecked(b.v, t.Key())
+	isAwaited := b.svc.Step == state.StepUpdating && b.failedCheck.ID == "" // its rollout still waits for the check
+	return serves && !isAwaited
 }
 
 // addFindings records what is wrong with a task although it may be ready.

@@ -558,9 +558,11 @@ func (c *converter) secrets() {
 			if file, isInside := c.Tree.Rel(in.File); c.Needs != nil && isInside && c.Tree.Hidden[file] {
 				c.Needs.SecretFiles[s.Name] = file
 			}
-			c.Add(manifest.Notice, "secret-elsewhere",
-				pos, "", "secret %s has no value in this revision (%s); set it with: gitopsctl secret set %s",
-				key, elsewhere, s.Name)
+			advice := "set it with: gitopsctl secret set " + s.Name
+			if privateKeyFile.MatchString(in.File) {
+				advice = "it gets mode 0444 unless a service sets `mode:`; " + advice
+			}
+			c.Add(manifest.Notice, "secret-elsewhere", pos, "", "secret %s has no value in this revision (%s); %s", key, elsewhere, advice)
 		} else if value != nil {
 			c.Out.SecretValues[s.Name] = value
 		}
@@ -638,3 +640,6 @@ func (c *converter) secretUses(in types.ServiceConfig) []manifest.SecretUse {
 	slices.SortStableFunc(out, func(a, b manifest.SecretUse) int { return strings.Compare(a.Target, b.Target) })
 	return out
 }
+
+// privateKeyFile matches the usual names of keys that their programs refuse if others can read them.
+var privateKeyFile = regexp.MustCompile(`ssh|(^|/)id_[a-z0-9]+$|\.(key|pem)$`)

@@ -103,13 +103,12 @@ func (c *converter) findCommitted(k *manifest.Container, m *manifest.Mount) (may
 	return false, false
 }
 
-// markContainerFiles follows Docker, where a restart keeps the container, unless the service is written for Swarm,
-// where it does not.
+// markContainerFiles follows Docker, where a restart keeps the container.
 func (c *converter) markContainerFiles(parts map[string]*part) {
 	for i := range c.Out.Services {
 		s := &c.Out.Services[i]
 		p := parts[s.Name]
-		keeps := p.compose.Deploy == nil || p.compose.Deploy.RestartPolicy == nil
+		keeps := true
 		if p.extension.KeepFiles != nil {
 			keeps = *p.extension.KeepFiles
 			c.recordOrigin(s.Name+".containerFiles", "services", s.Name, extension.Key, "keepFiles")

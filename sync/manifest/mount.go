@@ -189,3 +189,6 @@ func IsWithin(name, dir string) bool {
 func isSocketPath(p string) bool {
 	return strings.HasSuffix(p, ".sock") || strings.HasSuffix(p, ".socket")
 }
+
+// IsShared reports whether what a container mounts there propagates to the host.
+func (m Mount) IsShared() bool { return m.Propagation == "shared" || m.Propagation == "rshared" }

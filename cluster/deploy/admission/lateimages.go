@@ -23,12 +23,20 @@ import (
 const (
 	lateImageWindow   = time.Hour // after the rollback or login
 	lateImageInterval = 15 * time.Second
+	// The lookups of a denied image slow down to this interval, because repeating a wrong login may lock its account.
+	deniedImageInterval = 5 * time.Minute
 )
 
 // imageRetry is an occasion to deploy a release again.
 type imageRetry struct {
 	release string
 	login   int64 // when the new login was stored, in Unix nanoseconds; 0 for a missing image
+	denied  int64 // when it was rolled back for a denied image, in Unix nanoseconds, unless there is a new login
+}
+
+// covers reports whether using r has also used o. A denial that follows a retry is no new occasion.
+func (r imageRetry) covers(o imageRetry) bool {
+	return r.release == o.release && (r.login == o.login || o.denied != 0)
 }
 
 // RetryLateImages returns the controller that does so. It retries once for each occasion, because the node that failed
@@ -38,11 +46,18 @@ func (rv *Reviewer) RetryLateImages(
 ) func(context.Context, control.Leader) error {
 	return func(ctx context.Context, leader control.Leader) error {
 		used := map[string]imageRetry{} // by stack
+		due := map[string]time.Time{}   // likewise
 		periodic.Work{Name: "late-images", Interval: lateImageInterval, Delay: lateImageInterval}.Do(ctx, func(*state.View) {
 			for name := range rv.View().Stacks.All() {
 				retry, images := findImageRetry(rv.View(), name, leader.Now().Log)
-				if len(images) == 0 || used[name] == retry {
+				if len(images) == 0 || used[name].covers(retry) {
 					continue
+				}
+				if now := leader.Now().Log; retry.denied != 0 {
+					if now.Before(due[name]) {
+						continue
+					}
+					due[name] = now.Add(min(now.Sub(time.Unix(0, retry.denied))/3, deniedImageInterval))
 				}
 				if why := rv.checkImages(ctx, name, images); why != nil {
 					if retry.login != 0 && why.ID == api.ReasonImageMissing { // repeating a wrong login may lock its account
@@ -92,7 +107,9 @@ func findImageRetry(v *state.View, stack string, now time.Time) (imageRetry, []p
 	case !isDenied && (now.Sub(last.Ended) <= lateImageWindow || isPreview): // a preview expires
 		return imageRetry{release: last.Release}, images
 	case login.After(last.Started) && now.Sub(login) <= lateImageWindow: // some registries deny with "not found"
-		return imageRetry{last.Release, login.UnixNano()}, images
+		return imageRetry{release: last.Release, login: login.UnixNano()}, images
+	case now.Sub(last.Ended) <= lateImageWindow: // some registries deny a repository that does not exist yet
+		return imageRetry{release: last.Release, denied: last.Ended.UnixNano()}, images
 	}
 	return imageRetry{}, nil
 }

@@ -84,10 +84,12 @@ type Client struct {
 	Stack     string       `json:"stack"`
 	Networks  []string     `json:"networks"` // IDs; names are looked up in all of them
 	Resolvers []string     `json:"resolvers,omitempty"`
-	// Namespace is the path of the network namespace from which Resolvers are queried. Empty means the node's.
+	// Namespace is the path of the network namespace of the task, if queries may leave from there.
 	Namespace string `json:"namespace,omitempty"`
 	// Routing says whether the task may have routes and a firewall of its own.
 	Routing Routing `json:"routing,omitempty"`
+	// Lookups says from where the node's resolvers are queried for a task without Resolvers.
+	Lookups Lookups `json:"lookups,omitempty"`
 	// Domain is a further domain whose unknown names are not forwarded, such as cluster.local.
 	Domain string `json:"domain,omitempty"`
 	// Listed is set if the task belongs to this machine, and not to the whole cluster.
@@ -105,6 +107,16 @@ const (
 	RoutingManaged Routing = ""       // the task cannot change its routes
 	RoutingOwn     Routing = "own"    // it can, so its routes are checked at each query
 	RoutingTunnel  Routing = "tunnel" // it is a VPN client, even before its tunnel is up
+)
+
+// Lookups is the origin of a task's queries.
+type Lookups string
+
+// The origins.
+const (
+	LookupsOfNode Lookups = ""
+	LookupsOwn    Lookups = "own"    // the task's namespace, for each resolver that it could reach
+	LookupsRouted Lookups = "routed" // the node, until the task changes its default route
 )
 
 // Port is a published port on IPv6 addresses of the host.

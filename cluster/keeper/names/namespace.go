@@ -2,6 +2,7 @@ package names
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"net"
@@ -9,6 +10,7 @@ import (
 	"os"
 	"runtime"
 	"slices"
+	"strings"
 
 	"github.com/miekg/dns"
 	"golang.org/x/sys/unix"
@@ -21,12 +23,21 @@ var DockerResolver = netip.AddrFrom4([4]byte{127, 0, 0, 11})
 
 // exchange queries one upstream server for a client, which may be nil. A server that only the node can reach, such
 // as one on its loopback, is queried from the node, unless that could bypass the task's own firewall.
-func (c *Client) exchange(ctx context.Context, req *dns.Msg, server string) (*dns.Msg, error) {
-	if c == nil || len(c.Resolvers) == 0 || c.Namespace == "" {
+func (c *Client) exchange(ctx context.Context, req *dns.Msg, server string, isGateway func(netip.Addr) bool) (*dns.Msg, error) {
+	if c == nil || c.Namespace == "" || len(c.Resolvers) == 0 && c.Lookups == LookupsOfNode {
 		return exchangeFrom(ctx, "", req, server)
 	}
-	m, err := exchangeFrom(ctx, c.Namespace, req, server)
 	at, _ := netip.ParseAddrPort(server)
+	if len(c.Resolvers) == 0 {
+		needsNode := at.Addr().IsLoopback() || at.Addr().Is6() // such a task has no IPv6 unless it asks for it
+		if (needsNode || c.Lookups == LookupsRouted) && c.hasDefaultRoute(isGateway) {
+			return exchangeFrom(ctx, "", req, server)
+		}
+		if at.Addr().IsLoopback() {
+			return nil, fmt.Errorf("the task's own routes cannot reach the node's resolver %s; set `dns:` for its service", server)
+		}
+	}
+	m, err := exchangeFrom(ctx, c.Namespace, req, server)
 	isOnNode := at.Addr().IsLoopback() && errors.Is(err, unix.ECONNREFUSED)
 	hasNoRoute := errors.Is(err, unix.ENETUNREACH) || errors.Is(err, unix.EADDRNOTAVAIL)
 	if c.Routing == RoutingManaged && (isOnNode || hasNoRoute) {
@@ -40,9 +51,32 @@ func (c *Client) reachesVIP(vip netip.Addr) bool {
 	if c == nil || c.Routing != RoutingOwn {
 		return c == nil || c.Routing == RoutingManaged
 	}
+	return c.routesToNetwork(vip)
+}
+
+// somePublicAddr stands for the internet in the choice of a route. Nothing is sent to it.
+var somePublicAddr = netip.AddrFrom4([4]byte{1, 1, 1, 1})
+
+// hasDefaultRoute reports whether a client still reaches the internet through the gateway of one of its networks.
+func (c *Client) hasDefaultRoute(isGateway func(netip.Addr) bool) bool {
+	table, err := openIn(c.Namespace, func() ([]byte, error) { return os.ReadFile("/proc/thread-self/net/route") })
+	for line := range strings.Lines(string(table)) {
+		var link string
+		var destination, gateway uint32
+		if _, err := fmt.Sscanf(line, "%s %x %x", &link, &destination, &gateway); err == nil && destination == 0 {
+			if via, _ := netip.AddrFromSlice(binary.NativeEndian.AppendUint32(nil, gateway)); !isGateway(via) {
+				return false
+			}
+		}
+	}
+	return err == nil && c.routesToNetwork(somePublicAddr) // which also follows policy routing
+}
+
+// routesToNetwork reports whether a client would send to an address through one of its networks.
+func (c *Client) routesToNetwork(to netip.Addr) bool {
 	// Connecting a UDP socket selects a route and sends nothing.
 	conn, err := openIn(c.Namespace, func() (*net.UDPConn, error) {
-		return net.DialUDP("udp4", nil, net.UDPAddrFromAddrPort(netip.AddrPortFrom(vip, 9)))
+		return net.DialUDP("udp4", nil, net.UDPAddrFromAddrPort(netip.AddrPortFrom(to, 9)))
 	})
 	if err != nil {
 		return false

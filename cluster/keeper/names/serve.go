@@ -256,7 +256,9 @@ func (s *server) handle(ctx context.Context, gateway netip.Addr, w dns.ResponseW
 	if d.clients[client] == nil { // unknown addresses share a queue, which bounds the number of queues
 		queue = gateway
 	}
-	m, err := s.forward.forward(ctx, queue, req, servers, isOwn, d.clients[client].exchange)
+	m, err := s.forward.forward(ctx, queue, req, servers, isOwn, func(ctx context.Context, req *dns.Msg, server string) (*dns.Msg, error) {
+		return d.clients[client].exchange(ctx, req, server, isOwn)
+	})
 	if errors.Is(err, errBusy) {
 		return // the client repeats an unanswered query after a pause, but a failed one at once
 	}

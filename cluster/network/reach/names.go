@@ -253,7 +253,7 @@ func dnsClients(assigned []converge.Assignment) []names.Client {
 			continue
 		}
 		c := names.Client{
-			Stack: a.Stack, Resolvers: a.Spec.DNS.Servers, Routing: RoutingOf(&a.Spec),
+			Stack: a.Stack, Resolvers: a.Spec.DNS.Servers, Routing: RoutingOf(&a.Spec), Lookups: lookupsOf(a),
 			Domain: a.Spec.DNS.Domain, Aliases: a.Spec.DNS.Aliases, Listed: a.Spec.Machine() != "",
 		}
 		for _, at := range a.Spec.Networks {
@@ -266,14 +266,28 @@ func dnsClients(assigned []converge.Assignment) []names.Client {
 	return out
 }
 
+// lookupsOf keeps the queries of a task that can change its routes in its VPN.
+func lookupsOf(a *converge.Assignment) names.Lookups {
+	switch {
+	case RoutingOf(&a.Spec) == names.RoutingManaged || a.KeepsNodeLookups:
+		return names.LookupsOfNode
+	case hasEgressRules(&a.Spec):
+		return names.LookupsRouted
+	}
+	return names.LookupsOwn
+}
+
+func hasEgressRules(spec *manifest.Service) bool {
+	return spec.Allow != nil && spec.Allow.Egress != nil
+}
+
 // dnsNamespaces returns the tasks whose network namespaces DNS needs, by their first address. Egress rules never
 // block DNS, so a task with such rules is served from the node, unless it has a firewall of its own.
 func dnsNamespaces(assigned []converge.Assignment) map[netip.Addr]string {
 	out := map[netip.Addr]string{}
 	for i := range assigned {
 		a := &assigned[i]
-		hasEgressRules := a.Spec.Allow != nil && a.Spec.Allow.Egress != nil
-		isNeeded := RoutingOf(&a.Spec) != names.RoutingManaged || (len(a.Spec.DNS.Servers) > 0 && !hasEgressRules)
+		isNeeded := RoutingOf(&a.Spec) != names.RoutingManaged || (len(a.Spec.DNS.Servers) > 0 && !hasEgressRules(&a.Spec))
 		// Two tasks of a slot can have the same address, but only one of them has started.
 		if addr := FirstAddr(a); isNeeded && addr.IsValid() && (out[addr] == "" || a.Last.Attempt > 0) {
 			out[addr] = a.ID

@@ -76,7 +76,7 @@ func fill(src, dst *os.Root) error {
 	defer mark.Close()
 	if interrupted { // remove the partial copy; other entries belong to a running container
 		copied, err := readDir(src, ".")
-		if err != nil {
+		if err != nil || len(copied) == 0 { // then it is the copy of another image, which keeps its mark
 			return err
 		}
 		for _, e := range copied {

@@ -148,7 +148,10 @@ func (r *Runtime) create(ctx context.Context, spec *runtime.ContainerSpec, img *
 	if err := hasSources(int(made.Pid), seen); err != nil {
 		return true, fmt.Errorf("create container %s: %w", spec.ID, err)
 	}
-	return true, nil
+	if runtime.Name != runtimeName {
+		return true, nil
+	}
+	return true, checkScript(int(made.Pid), oci.Process)
 }
 
 // output returns the container's output pipes, which the keeper reads. A terminal needs a reader even if logging is
@@ -334,7 +337,7 @@ func (r *Runtime) Remove(ctx context.Context, id string) error {
 	if err := r.removeTask(ctx, id); err != nil {
 		return wrap(err, "remove container %s", id)
 	}
-	if err := r.client.SnapshotService(r.o.Snapshotter).Remove(ctx, id); err != nil && !errdefs.IsNotFound(err) {
+	if err := r.removeOwnLayer(ctx, id); err != nil && !errdefs.IsNotFound(err) {
 		return wrap(err, "remove the root file system of %s", id)
 	}
 	if err := r.unmark(id); err != nil {

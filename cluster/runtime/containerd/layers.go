@@ -68,6 +68,23 @@ func (r *Runtime) LayerDir(ctx context.Context, layer string) (string, error) {
 	return overlayOption(mounts, "upperdir"), nil
 }
 
+// KeepOwnLayer implements [runtime.LayerKeeper].
+func (r *Runtime) KeepOwnLayer(ctx context.Context, id string) error {
+	info := snapshots.Info{Name: id, Labels: map[string]string{gcRootLabel: keptLayer}}
+	_, err := r.client.SnapshotService(r.o.Snapshotter).Update(r.in(ctx), info, "labels."+gcRootLabel)
+	return wrap(err, "keep the writable layer %s", id)
+}
+
+// removeOwnLayer removes the layer that is named like a container, unless it is kept.
+func (r *Runtime) removeOwnLayer(ctx context.Context, id string) error {
+	sn := r.client.SnapshotService(r.o.Snapshotter)
+	info, err := sn.Stat(ctx, id)
+	if err != nil || info.Labels[gcRootLabel] == keptLayer {
+		return err
+	}
+	return sn.Remove(ctx, id)
+}
+
 // RemoveLayer implements [runtime.LayerKeeper].
 func (r *Runtime) RemoveLayer(ctx context.Context, layer string) error {
 	if err := r.client.SnapshotService(r.o.Snapshotter).Remove(r.in(ctx), layer); !errdefs.IsNotFound(err) {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"iter"
 	"os"
 	"path/filepath"
 	"slices"
@@ -215,11 +216,7 @@ func (r *Runtime) prepareFiles(spec *runtime.ContainerSpec, rootfs []mount.Mount
 	var work []func(root string) error
 	for _, m := range spec.Mounts {
 		if m.CopyUp {
-			var empty bool
-			err := r.inVolume(m, func(volume string) (err error) {
-				empty, err = needsCopy(volume)
-				return err
-			})
+			empty, err := r.isEmpty(m)
 			if err != nil {
 				return err
 			}
@@ -244,6 +241,42 @@ func (r *Runtime) prepareFiles(spec *runtime.ContainerSpec, rootfs []mount.Mount
 		}
 		return nil
 	})
+}
+
+// FillVolume implements [runtime.VolumeFiller].
+func (r *Runtime) FillVolume(ctx context.Context, m runtime.HostMount, from iter.Seq2[runtime.ImageDir, error]) error {
+	ctx = r.in(ctx)
+	if empty, err := r.isEmpty(m); !empty {
+		return err
+	}
+	for dir, err := range from {
+		if err != nil {
+			return err
+		}
+		img, err := r.facts(ctx, dir.Image, dir.Digest, dir.Platform)
+		if err != nil {
+			return err
+		}
+		err = r.withImage(ctx, img.chain, func(root string) error {
+			return r.inVolume(m, func(volume string) error { return r.fillOnce(root, dir.Path, volume) })
+		})
+		if err != nil {
+			return err
+		}
+		if empty, err := r.isEmpty(m); !empty {
+			return err
+		}
+	}
+	return nil
+}
+
+// isEmpty is [needsCopy] for the volume of a mount.
+func (r *Runtime) isEmpty(m runtime.HostMount) (empty bool, err error) {
+	err = r.inVolume(m, func(volume string) (err error) {
+		empty, err = needsCopy(volume)
+		return err
+	})
+	return empty, err
 }
 
 // inVolume calls fn with a path to the volume. For a host directory, the path is that of an open descriptor, so a

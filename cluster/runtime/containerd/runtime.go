@@ -143,6 +143,7 @@ var (
 	_ runtime.ProcessRunner = (*Runtime)(nil)
 	_ runtime.Signaler      = (*Runtime)(nil)
 	_ runtime.SpaceUser     = (*Runtime)(nil)
+	_ runtime.VolumeFiller  = (*Runtime)(nil)
 )
 
 // maxLookups bounds the concurrent tag lookups in registries.

@@ -125,6 +125,8 @@ func lesserConcern(svc *status.ServiceStatus) (Concern, bool) {
 	case svc.Down.ID != "":
 		c.Reason = svc.Down.ID
 		c.quote(c.Subject+": ", svc.Down)
+	case svc.Reason.ID == catalog.TaskCheckIgnored:
+		c.Severity = SeverityInfo
 	case svc.Reason.ID == catalog.TaskUnhealthy && svc.Health == status.Healthy: // it has recovered
 		c.Severity = SeverityInfo
 		c.Title = c.Subject + " was restarted"

@@ -22,25 +22,42 @@ import (
 
 // Create creates all containers of the next attempt.
 func (j *Job) Create(ctx context.Context) (out Result) {
+	j.keepOwnLayers(ctx)
 	if err := j.forEach(j.Action.Containers, func(id string) error { return j.cfg.Runtime.Remove(ctx, id) }); err != nil {
-		out.Err = fmt.Errorf("remove the previous attempt: %w", err)
-		return out
+		return Result{Err: fmt.Errorf("remove the previous attempt: %w", err)}
 	}
+	ns, err := j.connect(ctx)
+	if err != nil {
+		return Result{Err: err}
+	}
+	_ = os.RemoveAll(j.hookDir()) // of the previous attempt
+	return j.createContainers(ctx, ns, j.Task.Spec.CreateOrder())
+}
+
+// attach does all that [Job.Create] does without a look at the mounts.
+func (j *Job) attach(ctx context.Context) (out Result) {
+	if len(j.Images) < len(j.Task.Spec.Containers) {
+		out = j.Pull(ctx)
+	}
+	if out = j.fetchInputs(ctx, out); out.Err == nil {
+		_, out.Err = j.connect(ctx)
+	}
+	return out
+}
+
+// connect is [Job.AttachNetworks] for a task whose new host ports must be free.
+func (j *Job) connect(ctx context.Context) (ns string, err error) {
 	var gateways []netip.Addr
 	for _, n := range j.Nets {
 		gateways = append(gateways, n.Gateway)
 	}
 	if taken := network.PortsTaken(ctx, j.Ports, gateways); len(taken) > 0 {
-		out.Err = &reasonError{catalog.PortTaken, true, errors.New(taken[0].Describe())}
-		return out
+		return "", &reasonError{catalog.PortTaken, true, errors.New(taken[0].Describe())}
 	}
-	ns, err := j.AttachNetworks(ctx)
-	if err != nil {
-		out.Err = fmt.Errorf("attach networks: %w", err)
-		return out
+	if ns, err = j.AttachNetworks(ctx); err != nil {
+		return "", fmt.Errorf("attach networks: %w", err)
 	}
-	_ = os.RemoveAll(j.hookDir()) // of the previous attempt
-	return j.createContainers(ctx, ns, j.Task.Spec.CreateOrder())
+	return ns, nil
 }
 
 // createContainers creates containers of the attempt in the network namespace ns.
@@ -82,6 +99,9 @@ func (j *Job) createContainers(ctx context.Context, ns string, containers []*man
 		if err == nil {
 			err = createAllocDirs(c, mounts)
 		}
+		if err == nil {
+			err = j.fillVolumes(ctx, c, img, mounts)
+		}
 		if err != nil {
 			out.Err = err
 			return out
@@ -106,6 +126,7 @@ func (j *Job) createContainers(ctx context.Context, ns string, containers []*man
 				labelAttempt: strconv.Itoa(j.Action.Attempt), labelStreak: strconv.Itoa(j.Action.Streak),
 				labelFailures: strconv.Itoa(j.Action.Failures),
 				labelSource:   j.Source, labelRevision: t.Revision.Commit, labelPolicy: j.Policy,
+				LabelOwnLookups: "yes",
 			},
 		}
 		if c.UTS == "host" { // also for a joined service
@@ -121,6 +142,7 @@ func (j *Job) createContainers(ctx context.Context, ns string, containers []*man
 		spec.Stack = j.shimGroup(c, img, mounts)
 		spec.Service = t.Key()
 		runtime.BeginCall(ctx, catalog.TaskPreparing, "creating container %s%s", c.Name, describeDevices(mounts))
+		j.recordSources(c, mounts)
 		err = j.createContainer(ctx, spec)
 		if errors.Is(err, runtime.ErrNotFound) { // an operator or disk pressure removed the image
 			if img, err = j.EnsureImage(ctx, c); err == nil {

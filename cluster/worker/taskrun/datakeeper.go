@@ -35,7 +35,7 @@ func (j *Job) checkData() error {
 	if !mounts || j.DataCheck == nil {
 		return nil
 	}
-	if err := j.DataCheck(j.cfg.Log.View(), j.Task.Task, &j.Task.Spec, &j.Stack); err != nil {
+	if err := j.DataCheck(j.cfg.Log.View(), j.Task.Task, j.withoutMadeMounts(), &j.Stack); err != nil {
 		return &reasonError{catalog.VolumeDataMissing, false, err}
 	}
 	return nil

@@ -6,10 +6,12 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/google/renameio/v2"
+	"golang.org/x/sys/unix"
 
 	"github.com/gitopsd/gitopsd/cluster/internal/fileinfo"
 	"github.com/gitopsd/gitopsd/cluster/runtime"
@@ -21,8 +23,8 @@ import (
 // Otherwise the task would start on a directory of the parent's disk. real is the path with links resolved.
 func (j *Job) AwaitDisk(path, real string) error {
 	record := j.DiskRecord(path)
-	text, _ := os.ReadFile(record) // most paths have none
-	was, now := string(text), fileinfo.MountPoint(real)
+	was, wasKind := readDiskRecord(record)
+	now := fileinfo.MountPoint(real)
 	isUnmounted := len(was) > len(now) && strings.HasPrefix(real+"/", was+"/")
 	switch {
 	case isUnmounted && !hasFileNewerThan(real, record):
@@ -30,13 +32,60 @@ func (j *Job) AwaitDisk(path, real string) error {
 			"mounted; mount it, or put a new file into %[1]s to continue without it", path, was)}
 	case now == "/":
 		_ = os.Remove(record) // it only makes a task wait
-	case now != was:
+	case now != was || kindOfDisk(now) != wasKind:
 		_ = os.MkdirAll(filepath.Dir(record), 0o700) // a full disk must not keep the task from starting
-		_ = renameio.WriteFile(record, []byte(now), 0o600)
+		_ = renameio.WriteFile(record, []byte(now+"\x00"+kindOfDisk(now)), 0o600)
 	default:
 		_ = os.Chtimes(record, time.Time{}, time.Now()) // whatever the disk hides now is old
 	}
 	return nil
+}
+
+// The kinds of file systems in a record.
+const (
+	diskFUSE  = "fuse"
+	diskOther = "other"
+)
+
+// readDiskRecord returns a mount point and its kind. Records from before 0.12.0 have no kind.
+func readDiskRecord(record string) (mountPoint, kind string) {
+	text, _ := os.ReadFile(record) // most paths have none
+	mountPoint, kind, _ = strings.Cut(string(text), "\x00")
+	return mountPoint, kind
+}
+
+// kindOfDisk counts FUSE on a block device, such as NTFS, as a real disk.
+func kindOfDisk(mountPoint string) string {
+	var system unix.Statfs_t
+	var root unix.Stat_t
+	isFUSE := unix.Statfs(mountPoint, &system) == nil && system.Type == unix.FUSE_SUPER_MAGIC
+	if isFUSE && unix.Stat(mountPoint, &root) == nil && unix.Major(root.Dev) == 0 {
+		return diskFUSE
+	}
+	return diskOther
+}
+
+// makesMount reports whether a container itself mounts the FUSE file system that was last at one of its host paths, as
+// rclone does. It would wait for that in vain.
+func (j *Job) makesMount(c *manifest.Container, m manifest.Mount) bool {
+	if m.Kind != manifest.MountBind || !m.IsShared() {
+		return false
+	}
+	mountPoint, kind := readDiskRecord(j.DiskRecord(m.Source))
+	real, _ := ResolveLinks(m.Source) // resolveMount reports an error
+	hasDevice := slices.ContainsFunc(c.Devices, func(d manifest.Device) bool { return d.Source == "/dev/fuse" })
+	return mountPoint == real && (kind == diskFUSE || kind == "" && hasDevice)
+}
+
+// withoutMadeMounts returns the task's spec without the mounts for which [Job.makesMount] holds.
+func (j *Job) withoutMadeMounts() *manifest.Service {
+	spec := j.Task.Spec
+	spec.Containers = slices.Clone(spec.Containers)
+	for i := range spec.Containers {
+		c := &spec.Containers[i]
+		c.Mounts = slices.DeleteFunc(slices.Clone(c.Mounts), func(m manifest.Mount) bool { return j.makesMount(c, m) })
+	}
+	return &spec
 }
 
 // hasFileNewerThan reports whether a path is or contains a file that has changed after another one. It compares change

@@ -30,6 +30,8 @@ type Job struct {
 	Secret       func(manifest.SecretUse) (state.Secret, bool)
 	Ports        []network.Port // host ports of the service that are not published yet
 	FoundVolumes []state.Volume // volumes that the images declare
+	// Sources has, by name, what the containers that this agent has created have bound. The action adds to it.
+	Sources map[string]Sources
 
 	Instances map[string][]filetemplate.Instance // for its templates
 	HostNames string                             // see taskMemory.hostNames
@@ -61,12 +63,18 @@ func (j *Job) Perform(ctx context.Context) Result {
 	switch j.Action.Verb {
 	case converge.Pull:
 		return j.prepareData(ctx, j.fetchInputs(ctx, j.Pull(ctx)))
+	case converge.Attach:
+		return j.prepareData(ctx, j.attach(ctx))
 	case converge.Create:
 		return j.prepareData(ctx, j.Create(ctx))
 	case converge.Renew:
 		return j.renew(ctx)
 	case converge.Start:
-		return Result{Err: j.start(ctx)}
+		out := j.rebindMounts(ctx)
+		if out.Err == nil {
+			out.Err = j.start(ctx)
+		}
+		return out
 	case converge.Kill, converge.Stop:
 		return Result{Err: j.stopContainers(ctx, j.Action.Containers)}
 	case converge.Remove:
@@ -78,6 +86,7 @@ func (j *Job) Perform(ctx context.Context) Result {
 		if ctx.Err() != nil { // the agent is exiting, and the task keeps working
 			return Result{Err: ctx.Err()}
 		}
+		j.keepOwnLayers(ctx)
 		return Result{Err: j.remove(ctx), DrainErr: undrained}
 	case VerbMaintain:
 		isStale, err := j.maintainContainers(ctx)

@@ -61,7 +61,8 @@ func (j *Job) claimLayer(ctx context.Context, spec *runtime.ContainerSpec) (stri
 	// A joined service's container keeps its ID when its environment changes.
 	layer, newest := spec.ID+"-"+manifest.Hash(mine)[:8], 0
 	for name, rec := range readLayers(dir) {
-		if rec.Container != mine.Container || rec.Inputs != mine.Inputs || rec.Task.Gen <= newest {
+		hasSameInputs := rec.Inputs == mine.Inputs || rec.Inputs == spec.Digest // see keepOwnLayers
+		if rec.Container != mine.Container || !hasSameInputs || rec.Task.Gen <= newest {
 			continue
 		}
 		isFree, err := j.canTakeOver(ctx, name, &rec)
@@ -74,6 +75,33 @@ func (j *Job) claimLayer(ctx context.Context, spec *runtime.ContainerSpec) (stri
 		}
 	}
 	return layer, j.writeLayerRecord(filepath.Join(dir, layer), manifest.Canonical(mine))
+}
+
+// keepOwnLayers precedes the removal of the action's containers. It keeps the files of those that were created before a
+// change in place asked for that. Their records have only the image as inputs.
+func (j *Job) keepOwnLayers(ctx context.Context) {
+	keeper, canKeep := j.cfg.Runtime.(runtime.LayerKeeper)
+	if !canKeep || j.Task.Spec.ContainerFiles != manifest.KeepFiles {
+		return
+	}
+	j.layerLock.Lock()
+	defer j.layerLock.Unlock()
+	for _, id := range j.Action.Containers {
+		if file, _ := j.findLayer(id); file != "" {
+			continue
+		}
+		c, err := j.cfg.Runtime.Get(ctx, id)
+		if err == nil {
+			rec := layerRecord{j.Task.Task, id, c.Labels[LabelContainer], c.Digest, j.Task.Spec, nil}
+			err = j.writeLayerRecord(filepath.Join(j.LayerDir(&j.Task.Task), id), manifest.Canonical(rec))
+		}
+		if err == nil {
+			err = keeper.KeepOwnLayer(ctx, id)
+		}
+		if err != nil && !errors.Is(err, runtime.ErrNotFound) {
+			j.log.Warn("failed to keep the files of a container", "task", j.Task.ID, "err", err)
+		}
+	}
 }
 
 // findLayer returns the file and the record of a container's layer. The file is "" if the layer is not kept.

@@ -28,6 +28,8 @@ const (
 	labelSource    = "gitops/source"
 	labelRevision  = "gitops/revision"
 	labelPolicy    = "gitops/policy"
+	// LabelOwnLookups marks a container whose DNS queries may leave from its own network.
+	LabelOwnLookups = "gitops/own-lookups"
 )
 
 // ToObserved converts one of this node's containers to converge's form.

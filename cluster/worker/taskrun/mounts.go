@@ -186,8 +186,10 @@ func (j *Job) resolveMount(ctx context.Context, c *manifest.Container, m manifes
 			return h, err
 		}
 		h.Real = true
-		if err := j.AwaitDisk(m.Source, h.Source); err != nil {
-			return h, err
+		if !j.makesMount(c, m) {
+			if err := j.AwaitDisk(m.Source, h.Source); err != nil {
+				return h, err
+			}
 		}
 		if err := j.AwaitReadOnlyPath(m, h.Source); err != nil {
 			return h, err
@@ -197,6 +199,10 @@ func (j *Job) resolveMount(ctx context.Context, c *manifest.Container, m manifes
 			err = os.WriteFile(h.Source, nil, 0o644) //nolint:gosec // the kubelet's mode
 		}
 		if errors.Is(err, os.ErrNotExist) {
+			if m.IsDockerSocket() { // a directory in its place would also keep Docker from starting
+				return h, &reasonError{catalog.VolumeMissing, false, fmt.Errorf("%s does not exist on this node; start Docker, "+
+					"or let policy deny that socket, so that the service gets gitopsd's Docker API", m.Source)}
+			}
 			if m.MustExist {
 				advice := ", or use the short volume syntax, which creates it"
 				if c.ScratchVolumes { // it is not from a Compose file

@@ -304,19 +304,22 @@ func (t *tying) tieSuccessors(l loss) (stoppers []string) {
 	candidates := slices.DeleteFunc(slices.Clone(t.newServices), func(to holder) bool {
 		return isTaken && HasOtherSuccessor(t.View, giver, l.old.Spec, to.Stack) && !(link{l.old, to.User}).passesResource(t.View)
 	})
+	mayBeRenamed := func(to holder) bool { // a stack that the revision leaves alone had its service before
+		pair := link{l.old, to.User}
+		return !t.Unchanged[to.stack.name] && pair.passesName() && pair.keepsRepository()
+	}
 	for _, to := range candidates {
 		pair := link{l.old, to.User}
 		needsStop := pair.needsStop(t.View)
 		if needsStop {
 			stoppers = append(stoppers, to.stack.name)
 		}
-		if needsStop || pair.passesName() && pair.keepsRepository() && pair.mayShareMachine() {
+		if needsStop || mayBeRenamed(to) && pair.mayShareMachine() {
 			tie(to)
 		}
 	}
 	for i := 0; !hasSuccessor && i < len(candidates); i++ { // it moves to another machine, and serves until then
-		pair := link{l.old, candidates[i].User}
-		if pair.passesName() && pair.keepsRepository() {
+		if mayBeRenamed(candidates[i]) {
 			tie(candidates[i])
 		}
 	}

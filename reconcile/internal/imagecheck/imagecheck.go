@@ -23,7 +23,11 @@ const (
 // other than Compose disable that check.
 func IsInherited(spec *manifest.Service) bool {
 	isSingle := spec.Replicas == 1 && !spec.IsGlobal() && spec.Autoscale == nil && !spec.Job()
-	if !isSingle || spec.RestartUnhealthy || len(spec.Containers) == 0 {
+	return isSingle && leavesCheckToImage(spec)
+}
+
+func leavesCheckToImage(spec *manifest.Service) bool {
+	if spec.RestartUnhealthy || len(spec.Containers) == 0 {
 		return false
 	}
 	c := spec.Main()
@@ -33,13 +37,15 @@ func IsInherited(spec *manifest.Service) bool {
 
 // IsUnpassed reports whether a task runs, and only an inherited check keeps it from being ready.
 func IsUnpassed(spec *manifest.Service, r *state.Report) bool {
-	if !r.Running() || r.Health != state.HealthStarting && r.Health != state.HealthUnhealthy {
-		return false
-	}
-	hasOwnCheck := func(c manifest.Container) bool {
-		return c.Readiness != nil || c.Health != nil && len(c.Health.Test) > 0
-	}
-	return IsInherited(spec) && !slices.ContainsFunc(spec.Containers, hasOwnCheck)
+	return awaitsCheck(r) && IsInherited(spec) && !slices.ContainsFunc(spec.Containers, hasOwnCheck)
+}
+
+func awaitsCheck(r *state.Report) bool {
+	return r.Running() && (r.Health == state.HealthStarting || r.Health == state.HealthUnhealthy)
+}
+
+func hasOwnCheck(c manifest.Container) bool {
+	return c.Readiness != nil || c.Health != nil && len(c.Health.Test) > 0
 }
 
 // HasFailed reports whether a health check has used up its retries.
@@ -49,7 +55,8 @@ func HasFailed(r *state.Report) bool {
 
 // Waive returns a report as if the task had no check, if that check decides nothing. It does not modify r.
 func Waive(v *state.View, svc *state.Service, t *state.Task, r *state.Report) *state.Report {
-	if svc.WaivedCheck == "" || !IsUnpassed(v.ServiceSpec(t.Spec), r) {
+	isWaived := svc.WaivedCheck != "" && IsUnpassed(v.ServiceSpec(t.Spec), r)
+	if !isWaived && !IsForeign(v, svc, t, r) {
 		return r
 	}
 	waived := *r

@@ -28,8 +28,8 @@ type buildStage struct {
 }
 
 // stages lists the stages as they are on one architecture.
-func (d *File) stages(buildArgs map[string]string, arch string) (out []buildStage) {
-	args := map[string]string{}
+func (d *File) stages(buildArgs map[string]string, arch, target string) (out []buildStage) {
+	args := map[string]string{"TARGETSTAGE": target}
 	for _, side := range []string{"BUILD", "TARGET"} {
 		args[side+"OS"], args[side+"PLATFORM"] = "linux", "linux/"+arch
 		args[side+"ARCH"], args[side+"VARIANT"], _ = strings.Cut(arch, "/")
@@ -74,7 +74,10 @@ func (d *File) BaseImages(b *manifest.Build, archs []string) ([]string, *Error) 
 		f.add(stageInput{d.frontend, 1})
 	}
 	for _, arch := range archs {
-		f.stages, f.byName = d.stages(b.Args, arch), map[string]int{}
+		f.stages, f.byName = d.stages(b.Args, arch, b.Target), map[string]int{}
+		if n := len(f.stages); n > 0 && b.Target == "" {
+			f.stages = d.stages(b.Args, arch, cmp.Or(f.stages[n-1].name, "default"))
+		}
 		if len(f.stages) == 0 && d.frontend != "" {
 			break // another language
 		}
@@ -116,6 +119,11 @@ func (f *imageFinder) visit(at int) {
 	stage.visited = true
 	for i, input := range stage.inputs {
 		other, isStage := f.byName[strings.ToLower(input.name)]
+		for k := 0; i == 0 && k < at; k++ { // a name may be repeated, and FROM sees the latest stage before it
+			if f.stages[k].name != "" && f.stages[k].name == strings.ToLower(input.name) {
+				other = k
+			}
+		}
 		if isVisible := i > 0 || other < at; isStage && isVisible {
 			f.visit(other)
 		} else {

@@ -25,6 +25,8 @@ func TestBaseImages(t *testing.T) {
 		"FROM a:1\r\nRUN <<EOF\r\n  EOF\r\nfrom os import x\r\nEOF\r\n":          "a:1",
 		"FROM a:1\nRUN cat <<'THE END'\nfrom os import x\nTHE END":               "a:1",
 		"FROM a:1\nENV A <<B\nFROM b:1\nB":                                       "b:1",
+		"FROM a:1 AS base\nFROM base AS base\nFROM base":                         "a:1",
+		"FROM a:1 AS x-prod\nFROM x-${TARGETSTAGE} AS prod":                      "a:1",
 		"FROM a:1\nRUN echo $((1 << 2)) <<<x\nFROM b:1":                          "b:1",
 		"ARG V\nARG W=1.$V.3\nFROM a:${W%.*}$TARGETVARIANT":                      "a:1.2",
 		"FROM a:${V:0:1}\nCOPY --from=b:1 / /":                                   "b:1",

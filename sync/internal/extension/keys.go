@@ -91,7 +91,7 @@ type Service struct {
 	AntiAffinity []string `yaml:"antiAffinity" doc:"Services of the stack that never share a node with this one."`
 
 	ShareData        bool  `yaml:"shareData" doc:"Let two tasks write to the same data, as during an update or a failover. Unsafe for databases."`
-	KeepFiles        *bool `yaml:"keepFiles" doc:"Keep what the container wrote outside its mounts when it restarts. Default true, or false with deploy.restart_policy. Compose files only."`
+	KeepFiles        *bool `yaml:"keepFiles" doc:"Keep what the container wrote outside its mounts when it restarts. Default true. Compose files only."`
 	RestartUnhealthy *bool `yaml:"restartUnhealthy" doc:"Restart a task that turns unhealthy. Default true, unless other services have joined its network, or it has one replica and the test comes from its image."`
 }
 
