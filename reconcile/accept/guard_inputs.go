@@ -114,12 +114,24 @@ func emptyMounts(stack *manifest.Stack, inputs []manifest.MissingInput) (empty [
 			if !isFile {
 				input.Kind = manifest.InputDirectory
 			}
-			if !slices.Contains(empty, input) && (isFile || m.ReadOnly && !hasWriter(stack, m)) {
+			isMissing := isFile && !isGenerated(stack, &stack.Services[i], m) || !isFile && m.ReadOnly && !hasWriter(stack, m)
+			if isMissing && !slices.Contains(empty, input) {
 				empty = append(empty, input)
 			}
 		}
 	}
 	return empty
+}
+
+// isGenerated reports whether a service awaits another one that writes to a directory above a mounted file.
+func isGenerated(stack *manifest.Stack, spec *manifest.Service, file manifest.Mount) bool {
+	isAbove := func(m manifest.Mount) bool {
+		return m.Kind == file.Kind && !m.ReadOnly && m.Source != file.Source && data.IsWithin(file.Source, m.Source)
+	}
+	return slices.ContainsFunc(spec.DependsOn, func(dep manifest.Dependency) bool {
+		other := stack.Service(dep.Service)
+		return dep.Condition != manifest.Started && other != nil && lookup.HasMount(other, isAbove)
+	})
 }
 
 // hasWriter reports whether a service of the stack can fill a read-only mount, also through a directory that contains it.

@@ -116,7 +116,8 @@ func HasServed(v *state.View, key string, svc *state.Service) bool {
 	for id, t := range v.TasksOf(key) {
 		r := lookup.Report(v, id)
 		listens := r.Sockets != nil && len(r.Sockets.Open)+len(r.Sockets.Loopback)+len(r.Sockets.IPv6Only) > 0
-		if listens || r.PassesImageCheck || slices.ContainsFunc(sites.Of(v, t.Value.Stack), func(s state.Site) bool {
+		exposed, _ := state.ExposedPorts.Get(v, t.Value.Spec+"/"+key)
+		if listens || len(exposed.Value) > 0 || r.PassesImageCheck || slices.ContainsFunc(sites.Of(v, t.Value.Stack), func(s state.Site) bool {
 			return s.Service == t.Value.Service
 		}) {
 			return true

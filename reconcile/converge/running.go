@@ -152,7 +152,7 @@ func (p *taskPlanner) planUnhealthy(rep *state.Report) bool {
 	rep.Reason.Message += p.mem.checkDetail()
 	if p.a.inheritsCheck() && p.mem.Health == state.HealthUnhealthy {
 		rep.Reason = rep.Reason.Advise("%s", imagecheck.AdviseDisabling)
-		if RestartsUnhealthy(&p.a.Spec) {
+		if RestartsUnhealthy(&p.a.Spec) && !p.a.IsWorker {
 			rep.Reason = rep.Reason.Advise("%s", imagecheck.AdviseRestarting)
 		}
 	}

@@ -120,7 +120,7 @@ type Service struct {
 	Sharers []string `json:"sharers,omitempty" since:"15"`
 	// IsUndone is set while a job runs again because a restore has undone its work. What awaits it stays stopped.
 	IsUndone bool `json:"undone,omitempty" since:"15"`
-	// HasServed is set once a service that may be a worker has listened on a port, had a site, or passed the health
+	// HasServed is set once a service that may be a worker has listened on or exposed a port, had a site, or passed the health
 	// check of its image. Until then, that check decides nothing.
 	HasServed bool `json:"served,omitempty" since:"15"`
 }

@@ -52,7 +52,7 @@ func (c *workCopy) update(v Version) error {
 			return fmt.Errorf("update %s: %w", path.Join(c.Source, name), err)
 		}
 		if info, err := root.Lstat(name); err == nil && want.Sum != "" {
-			want.ModTime, want.IsNew = info.ModTime().UnixNano(), true
+			want.ModTime, want.IsNew, want.Deployed = info.ModTime().UnixNano(), true, was.Deployed
 			next[name] = want
 		}
 		from := c.Displaced[name][want.Sum]
@@ -63,6 +63,10 @@ func (c *workCopy) update(v Version) error {
 		if from != "" {
 			if err := c.restore(root, name, from, v); err != nil {
 				return fmt.Errorf("restore %s: %w", path.Join(c.Source, name), err)
+			}
+			if e := next[name]; e.IsNew && !e.matches(root, name) { // an edit is back, and is older than this deployment
+				e.IsNew = false
+				next[name] = e
 			}
 		}
 	}

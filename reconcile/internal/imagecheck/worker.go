@@ -3,6 +3,7 @@ package imagecheck
 import (
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -11,7 +12,7 @@ import (
 
 // MayBeWorker reports whether a service replaces the command of its image but not its check, and declares no way in.
 func MayBeWorker(spec *manifest.Service) bool {
-	if spec.Job() || len(spec.Ports)+len(spec.Routes) > 0 || spec.NetworkMode == "host" || !leavesCheckToImage(spec) {
+	if spec.Job() || len(spec.Ports)+len(spec.Routes) > 0 || !leavesCheckToImage(spec) {
 		return false
 	}
 	c := spec.Main()
@@ -23,8 +24,25 @@ func IsWorker(v *state.View, svc *state.Service, t *state.Task) bool {
 	return v.Format >= state.WorkersFormat && !svc.HasServed && MayBeWorker(v.ServiceSpec(t.Spec))
 }
 
-// IsForeign reports whether only such a check keeps a task from being ready. A first version has the check's retries to
-// show that it is no worker.
+// IsForeign reports whether only such a check keeps a task from being ready. A server that fails to start looks the same,
+// so it takes a deployed version that has not listened, or else the service that the check is meant for.
 func IsForeign(v *state.View, svc *state.Service, t *state.Task, r *state.Report) bool {
-	return awaitsCheck(r) && (svc.Stable != "" || HasFailed(r)) && IsWorker(v, svc, t)
+	if !awaitsCheck(r) || !IsWorker(v, svc, t) {
+		return false
+	}
+	spec := v.ServiceSpec(t.Spec)
+	showsSockets := spec.NetworkMode != "host"
+	return svc.Stable != "" && showsSockets || sharesImageWithServer(v, t.Stack, spec)
+}
+
+// sharesImageWithServer reports whether a stack runs the image of a worker in a service that is none.
+func sharesImageWithServer(v *state.View, stack string, worker *manifest.Service) bool {
+	for name, hash := range lookup.Applied(v, stack).Services {
+		other := v.ServiceSpec(hash)
+		isServer := !other.Job() && (!MayBeWorker(other) || lookup.Service(v, state.ServiceKey(stack, name)).HasServed)
+		if isServer && other.Main().Image == worker.Main().Image {
+			return true
+		}
+	}
+	return false
 }
