@@ -156,11 +156,11 @@ func (s *stackRun) keepService(name string) {
 	}
 }
 
-// keptSpec returns the spec that a kept service runs. If the stacks that it waits for need an operator, it gives up an
-// update that was never deployed, unless that may have migrated its data.
+// keptSpec returns the spec that a kept service runs. It may give up an update that was never deployed, unless that may
+// have migrated its data.
 func (s *stackRun) keptSpec(name string, svc *state.Service) string {
 	served := change.StableSpec(s.v, &s.next, name)
-	if spec := s.ix.spec(served); s.tie.Culprit == "" || spec == nil || spec.Job() || served == svc.Target {
+	if spec := s.ix.spec(served); !s.givesUpUpdate(name) || spec == nil || spec.Job() || served == svc.Target {
 		return svc.Target
 	}
 	if migration.MigratedSince(s.v, state.ServiceKey(s.name, name), served) != "" {
@@ -169,9 +169,23 @@ func (s *stackRun) keptSpec(name string, svc *state.Service) string {
 	return served
 }
 
+// givesUpUpdate reports whether a kept service cannot stay in the middle of its update: the stacks that it waits for need
+// an operator, or it has no task left to serve meanwhile.
+func (s *stackRun) givesUpUpdate(name string) bool {
+	if s.tie.Culprit != "" {
+		return true
+	}
+	for _, t := range s.v.TasksOf(state.ServiceKey(s.name, name)) {
+		if t.Value.Desired == state.DesiredRun && !s.isNodeAbsent(t.Value.Node) {
+			return false
+		}
+	}
+	return change.IsKept(&s.next)
+}
+
 // hasServed reports whether a service runs a spec that has been deployed, or is to end its update; see keptSpec.
 func (s *stackRun) hasServed(name string, svc *state.Service) bool {
-	if svc.Stable == svc.Target || svc.Stable != "" && s.tie.Culprit != "" {
+	if svc.Stable == svc.Target || svc.Stable != "" && s.givesUpUpdate(name) {
 		return true
 	}
 	return change.StableSpec(s.v, &s.next, name) == svc.Target
