@@ -59,7 +59,7 @@ func (p *Pipeline) publishExposedPorts(ctx context.Context, b *manifest.Bundle) 
 		}
 	}
 	source, _ := v.Sources.Get(b.Source)
-	if source.Value.Accepted == b.Revision && b.UsesDockerAPI() {
+	if source.Value.Accepted == b.Revision {
 		for i := range b.Stacks {
 			items = append(items, exposedPortChanges(v, b.Source, &b.Stacks[i])...)
 		}
