@@ -115,12 +115,12 @@ type wireOrigins struct {
 // PlanBundle plans a directory that the caller rendered. It sends the values of secrets, and the mounted files that
 // rendering has produced, but none of the repository.
 func (c *Client) PlanBundle(ctx context.Context, b *manifest.Bundle) (Preview, error) {
-	if slices.ContainsFunc(b.Found, func(f manifest.FoundStack) bool { return len(f.Lacks) > 0 }) {
+	if slices.ContainsFunc(b.Found, func(f manifest.FoundStack) bool { return len(f.Lacks)+len(f.Filled) > 0 }) {
 		if v, err := c.Version(ctx); err == nil && v.Format < state.InputsFormat { // an agent refuses a field that it lacks
 			b = new(*b)
 			b.Found = slices.Clone(b.Found)
 			for i := range b.Found {
-				b.Found[i].Lacks = nil
+				b.Found[i].Lacks, b.Found[i].Filled = nil, nil
 			}
 		}
 	}

@@ -152,7 +152,7 @@ type acceptance struct {
 	owners  map[string]volumeOwner // by volume name
 	changed []*manifest.Stack
 	renames []hold
-	found   map[string][]manifest.MissingInput // by stack
+	found   map[string]manifest.FoundStack // by stack
 	claims  *routes.Claims
 }
 

@@ -88,17 +88,23 @@ func (a *acceptance) recordsInputs() bool {
 // missingInputs lists what a rendered stack would start without.
 func (a *acceptance) missingInputs(next *manifest.Stack) (missing []manifest.MissingInput) {
 	if a.found == nil {
-		a.found = map[string][]manifest.MissingInput{}
+		a.found = map[string]manifest.FoundStack{}
 		for _, f := range a.in.Bundle.Found {
-			a.found[f.Name] = f.Lacks
+			a.found[f.Name] = f
 		}
 	}
-	for _, input := range a.found[next.Name] {
+	found := a.found[next.Name]
+	for _, input := range found.Lacks {
 		if input.Kind != manifest.InputFile {
 			missing = append(missing, input)
 		}
 	}
-	return append(missing, emptyMounts(next, a.found[next.Name])...)
+	isFilled := func(input manifest.MissingInput) bool {
+		return input.Kind == manifest.InputDirectory && slices.ContainsFunc(found.Filled, func(path string) bool {
+			return path == "." || data.IsWithin(path, input.Name) || data.IsWithin(input.Name, path)
+		})
+	}
+	return append(missing, slices.DeleteFunc(emptyMounts(next, found.Lacks), isFilled)...)
 }
 
 // emptyMounts lists the data mounts of a stack that stand for an input: the files among some inputs, and the read-only

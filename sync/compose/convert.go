@@ -104,6 +104,7 @@ func (c *converter) convertStack() bool {
 	c.bridgePools()
 	c.CheckRouteSecrets()
 	c.noteUnawaitedMigrations()
+	c.recordFilledPaths()
 	return true
 }
 

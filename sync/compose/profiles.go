@@ -1,6 +1,11 @@
 package compose
 
-import "github.com/compose-spec/compose-go/v2/types"
+import (
+	"path"
+	"slices"
+
+	"github.com/compose-spec/compose-go/v2/types"
+)
 
 // enableService enables a service that is behind a profile, and those that it requires. compose-go's own method would
 // read env_file outside the tree, and enable the whole profile.
@@ -16,4 +21,16 @@ func enableService(project *types.Project, name string) {
 			enableService(project, other)
 		}
 	}
+}
+
+// recordFilledPaths lists the paths that a tool such as certbot writes when it is run, for others to read.
+func (c *converter) recordFilledPaths() {
+	for _, s := range c.project.DisabledServices {
+		for _, v := range s.Volumes {
+			if name, ours := c.Tree.Rel(path.Clean(v.Source)); ours && v.Type == types.VolumeTypeBind && !v.ReadOnly {
+				c.Filled = append(c.Filled, kept(name))
+			}
+		}
+	}
+	slices.Sort(c.Filled)
 }

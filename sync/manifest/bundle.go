@@ -48,6 +48,8 @@ type FoundStack struct {
 	// Lacks lists the inputs that the reader found missing. They are not part of the stack's hash. With it, the bundle
 	// needs log format 15.
 	Lacks []MissingInput `json:"lacks,omitempty"`
+	// Filled lists the data paths that services of disabled profiles write. It needs log format 15 too.
+	Filled []string `json:"filled,omitempty"`
 	// UsesCommit is set if a variable such as GITOPS_COMMIT changes how it renders.
 	UsesCommit bool `json:"-"`
 }

@@ -61,7 +61,7 @@ func (l *Loader) read(ctx context.Context, p Plan, tree *Tree) (*Rendering, *Inp
 		return nil, nil, fmt.Errorf("render the stacks: %w", err)
 	}
 	r.finish(in)
-	r.Found.Lacks = in.Values.Missing
+	r.Found.Lacks, r.Found.Filled = in.Values.Missing, in.Values.Filled
 	r.read, r.mounted = tree.UsedPaths()
 	return r, in, nil
 }

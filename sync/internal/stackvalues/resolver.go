@@ -42,7 +42,9 @@ type Resolver struct {
 	UnsetLevel  manifest.Severity
 	Encrypted   []string                // the SOPS files that were read
 	Missing     []manifest.MissingInput // see [manifest.FoundStack]
-	Needs       *Needs                  // nil unless the stack is surveyed
+	// Filled is [manifest.FoundStack.Filled].
+	Filled []string
+	Needs  *Needs // nil unless the stack is surveyed
 }
 
 // NewResolver returns a resolver for the stack in a directory.
