@@ -110,6 +110,9 @@ linters:
     rules:
       - path: _test\.go
         linters: [errcheck, bodyclose, gocritic]
+      # Stored secrets, state keys and users' SOPS files have X25519 recipients.
+      - text: 'SA1019: filippo.io/age\.\w+X25519'
+        linters: [staticcheck]
 
 formatters:
   enable: [gofmt, goimports]

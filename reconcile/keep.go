@@ -62,7 +62,9 @@ func (s *stackRun) letGo() (mayPrune, hasBegun bool) {
 // resultOfTies returns the state of a deployment whose own part has succeeded.
 func (s *stackRun) resultOfTies() deployment.Result {
 	areTiesOfRemoval := s.next.Wanted.Removal() // a suspension or pin holds it back, and an earlier deployment ends
-	if !change.IsKeeping(&s.next) && s.tie.MayEnd || s.next.Outcome.Kind == state.Deployed || areTiesOfRemoval {
+	isStopped := func(name string) bool { return deployment.IsStopped(s.v, s.name, name) }
+	neverLetsGo := slices.ContainsFunc(s.names, isStopped) && len(s.keptNames()) == 0 // nor does it have to
+	if (!change.IsKeeping(&s.next) || neverLetsGo) && s.tie.MayEnd || s.next.Outcome.Kind == state.Deployed || areTiesOfRemoval {
 		return deployment.Result{Kind: state.Deployed}
 	}
 	s.updateTies(func(t *state.Ties) { t.IsReady = true })

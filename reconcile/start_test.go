@@ -3,8 +3,10 @@ package reconcile_test
 import (
 	"fmt"
 	"testing"
+	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/accept"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -42,5 +44,17 @@ func TestVolumeIsFilledInTheOrderOfDependencies(t *testing.T) {
 		if got != "bza" {
 			t.Errorf("%s finds the order %q", task.Value.ID, got)
 		}
+	}
+}
+
+func TestRenameOfAnEjectedStackEnds(t *testing.T) {
+	a := newApplication(t, "on-80:1 bind=/srv/a")
+	stop := state.Reason{ID: catalog.ServiceStopped, Message: "stopped"}
+	a.put(state.Holds.Set("app/user", state.Hold{IsEjected: true, Reason: stop, Writers: []state.HoldWriter{{}}}))
+	a.pass(time.Minute)
+	a.do("commit c2", "other\n  web on-80:1 bind=/srv/a")
+	a.pass(time.Minute)
+	if stack := a.view().Stacks.Ref("other").Value; stack.Outcome.Kind != state.Deployed || !a.view().IsEjected("other") {
+		t.Error(a.do("status", ""))
 	}
 }

@@ -170,7 +170,7 @@ func watchDirectory(ctx context.Context, dir string) (watch func() bool, event f
 			case <-ctx.Done():
 				return
 			case <-watcher.Events:
-			case <-watcher.Errors: // events were lost, so anything may have changed
+			case <-watcher.Errors: //nolint:errcheck // events were lost, so anything may have changed
 			}
 			select {
 			case changed <- struct{}{}:
