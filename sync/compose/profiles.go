@@ -28,7 +28,7 @@ func (c *converter) recordFilledPaths() {
 	for _, s := range c.project.DisabledServices {
 		for _, v := range s.Volumes {
 			if name, ours := c.Tree.Rel(path.Clean(v.Source)); ours && v.Type == types.VolumeTypeBind && !v.ReadOnly {
-				c.Filled = append(c.Filled, kept(name))
+				c.Filled = append(c.Filled, kept(c.fromStack(name)))
 			}
 		}
 	}

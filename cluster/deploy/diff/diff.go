@@ -123,9 +123,10 @@ func (c *comparison) findStopped(status *status.StackStatus) (out []api.Differen
 		d := difference(status.Name, service, manifest.Revision{}, []state.Drift{drift})
 		d.Git = status.Revision
 		d.Compose = api.RunsCompose(c.v, status.Name)
-		d.Reason = state.Reason{ID: api.ReasonStopped, Message: cause}.Advise("run `gitopsctl start %s`", d.Task)
+		why := state.Reason{ID: api.ReasonStopped, Message: cause}
+		d.Reason = why.Advise("run `gitopsctl start %s`", d.Task)
 		if status.AwaitsAdoption || status.Ejected { // a start would run it beside Docker's
-			d.Reason = d.Reason.Advise("run `gitopsctl adopt %s` to take it over from Docker", status.Name)
+			d.Reason = why.Advise("run `gitopsctl adopt %s` to take it over from Docker", status.Name)
 		}
 		out = append(out, d)
 	}
