@@ -37,8 +37,9 @@ func IsForeign(v *state.View, svc *state.Service, t *state.Task, r *state.Report
 
 // sharesImageWithServer reports whether a stack runs the image of a worker in a service that is none.
 func sharesImageWithServer(v *state.View, stack string, worker *manifest.Service) bool {
-	for name, hash := range lookup.Applied(v, stack).Services {
-		other := v.ServiceSpec(hash)
+	release := lookup.Applied(v, stack)
+	for _, name := range release.Names() {
+		other := v.ServiceSpec(release.Services[name])
 		isServer := !other.Job() && (!MayBeWorker(other) || lookup.Service(v, state.ServiceKey(stack, name)).HasServed)
 		if isServer && other.Main().Image == worker.Main().Image {
 			return true
