@@ -2,7 +2,6 @@ package compose
 
 import (
 	"path"
-	"slices"
 
 	"github.com/compose-spec/compose-go/v2/types"
 )
@@ -25,12 +24,13 @@ func enableService(project *types.Project, name string) {
 
 // recordFilledPaths lists the paths that a tool such as certbot writes when it is run, for others to read.
 func (c *converter) recordFilledPaths() {
+	var paths []string
 	for _, s := range c.project.DisabledServices {
 		for _, v := range s.Volumes {
 			if name, ours := c.Tree.Rel(path.Clean(v.Source)); ours && v.Type == types.VolumeTypeBind && !v.ReadOnly {
-				c.Filled = append(c.Filled, kept(c.fromStack(name)))
+				paths = append(paths, kept(c.fromStack(name)))
 			}
 		}
 	}
-	slices.Sort(c.Filled)
+	c.Filled = sorted(paths)
 }
