@@ -12,11 +12,16 @@ import (
 
 // MayBeWorker reports whether a service replaces the command of its image but not its check, and declares no way in.
 func MayBeWorker(spec *manifest.Service) bool {
-	if spec.Job() || len(spec.Ports)+len(spec.Routes) > 0 || !leavesCheckToImage(spec) {
+	if spec.Job() || !leavesCheckToImage(spec) || looksLikeServer(spec) {
 		return false
 	}
+	return !slices.ContainsFunc(spec.Containers, hasOwnCheck)
+}
+
+// looksLikeServer reports whether a service declares a way in, or runs the command for which its image was made.
+func looksLikeServer(spec *manifest.Service) bool {
 	c := spec.Main()
-	return (c.Command != nil || c.Entrypoint != nil) && !slices.ContainsFunc(spec.Containers, hasOwnCheck)
+	return len(spec.Ports)+len(spec.Routes) > 0 || c.Command == nil && c.Entrypoint == nil
 }
 
 // IsWorker reports whether a task may be one, and no version of its service has shown otherwise.
@@ -35,12 +40,12 @@ func IsForeign(v *state.View, svc *state.Service, t *state.Task, r *state.Report
 	return svc.Stable != "" && showsSockets || sharesImageWithServer(v, t.Stack, spec)
 }
 
-// sharesImageWithServer reports whether a stack runs the image of a worker in a service that is none.
+// sharesImageWithServer reports whether a stack runs the image of a worker in a server. Another worker does not count.
 func sharesImageWithServer(v *state.View, stack string, worker *manifest.Service) bool {
 	release := lookup.Applied(v, stack)
 	for _, name := range release.Names() {
 		other := v.ServiceSpec(release.Services[name])
-		isServer := !other.Job() && (!MayBeWorker(other) || lookup.Service(v, state.ServiceKey(stack, name)).HasServed)
+		isServer := !other.Job() && (looksLikeServer(other) || lookup.Service(v, state.ServiceKey(stack, name)).HasServed)
 		if isServer && other.Main().Image == worker.Main().Image {
 			return true
 		}
