@@ -18,12 +18,12 @@ import (
 // failed, and the most that the server had at a time.
 func forwardBurst(ctx context.Context, f *forwarder, client string, queries int, delay time.Duration) (failed, peak int) {
 	var mu sync.Mutex
-	var open int
+	var open, most int // a canceled query still counts after the return, so neither may be a result
 	count := func(change int) {
 		mu.Lock()
 		defer mu.Unlock()
 		open += change
-		peak = max(peak, open)
+		most = max(most, open)
 	}
 	exchange := func(ctx context.Context, _ *dns.Msg, _ string) (*dns.Msg, error) {
 		count(1)
@@ -43,7 +43,7 @@ func forwardBurst(ctx context.Context, f *forwarder, client string, queries int,
 	all.Wait()
 	mu.Lock()
 	defer mu.Unlock()
-	return int(failures.Load()), peak
+	return int(failures.Load()), most
 }
 
 // A lookup is two queries, and a client tries for ten seconds.
