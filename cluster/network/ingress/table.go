@@ -158,6 +158,17 @@ type RouteStats struct {
 	PathFailed time.Duration `json:",omitempty"`
 	// Recoveries counts how often such a path has worked again.
 	Recoveries uint64 `json:",omitempty"`
+
+	FailingPages []FailingPage `json:",omitempty"`
+}
+
+// FailingPage is a path that has worked, and has since been answered only with errors.
+type FailingPage struct {
+	ID     uint64 // of this series of errors
+	Path   string
+	Errors uint64
+	// FirstWorked and FirstFailed are the times since its first good answer, and since the first of these errors.
+	FirstWorked, FirstFailed time.Duration
 }
 
 // Sample counts the tries sent to one version, so that retries do not hide its errors.
