@@ -224,7 +224,7 @@ func (s *Sources) Tidy() error {
 	defer s.loading.Unlock()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return errors.Join(s.store.Prune(nil), s.store.PruneWorktrees(context.Background(), s.trees), s.forgetUnused())
+	return errors.Join(s.store.PruneWorktrees(context.Background(), s.trees), s.forgetUnused())
 }
 
 // Relation implements admission.Sources.
