@@ -183,8 +183,20 @@ func pull(t testing.TB, s *Store, spec Spec) (*Checkout, error) {
 	if err != nil {
 		return nil, err
 	}
-	return s.Fetch(ctx, spec, tip)
+	return fetch(ctx, s, spec, tip)
 }
+
+// fetch checks a commit out in a work tree of its own, which later commits leave alone.
+func fetch(ctx context.Context, s *Store, spec Spec, tip Tip) (visited *Checkout, err error) {
+	err = s.Visit(ctx, tip.Commit, spec, tip, func(c *Checkout) error {
+		visited = c
+		return nil
+	})
+	return visited, err
+}
+
+// hasPassed reports whether a source test got to its last step without a failure.
+func hasPassed(r Report) bool { return r.Steps[len(r.Steps)-1].OK }
 
 func mustPull(t testing.TB, s *Store, spec Spec) *Checkout {
 	t.Helper()

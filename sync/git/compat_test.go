@@ -35,7 +35,7 @@ func TestTagIsFoundFromItsCommitOverSSH(t *testing.T) {
 	b.push(map[string]string{"a": "2"})
 	spec := newSSH(t, b).spec(b)
 	spec.Tag = "v1"
-	if _, err := newStore(t, Limits{}).Fetch(testCtx(t), spec, Tip{Ref: "v1", Commit: tagged}); err != nil {
+	if _, err := fetch(testCtx(t), newStore(t, Limits{}), spec, Tip{Ref: "v1", Commit: tagged}); err != nil {
 		t.Error(err)
 	}
 }
@@ -50,7 +50,7 @@ func TestDeletedLargeFileDoesNotBlock(t *testing.T) {
 		for _, spec := range specs {
 			s := newStore(t, Limits{Object: 4000})
 			report := s.Test(testCtx(t), spec)
-			if _, err := pull(t, s, spec); (err == nil) != want || report.OK() != want {
+			if _, err := pull(t, s, spec); (err == nil) != want || hasPassed(report) != want {
 				t.Errorf("%s, file deleted: %v; sync: %v; test:\n%s", spec.Location(), want, err, report)
 			}
 		}

@@ -1,12 +1,12 @@
 // Package git follows Git repositories and writes the files of a commit to a directory.
 //
-//	Spec ──Watcher──> Tip ──Store.Fetch──> Checkout ──> renderer
+//	Spec ──Watcher──> Tip ──Store.Visit──> Checkout ──> renderer
 //
 // A [Spec] names a repository and a ref, and sets how commits are verified. A [Watcher] polls each repository with one
 // ls-remote per interval, and reports a new [Tip]. A [Webhook] or a change in a local repository triggers an early
-// poll. [Store.Fetch] fetches that commit, verifies its signature, validates its tree and writes a [Checkout]: the
-// read-only files of one commit. [Store.Visit] updates a work tree in place instead. [Store.Relation] reports whether a
-// new tip is a fast-forward, a rewind or a diverged history.
+// poll. [Store.Visit] fetches that commit, verifies its signature, validates its tree and writes a [Checkout]: the
+// read-only files of one commit, in a work tree that is updated in place. [Store.Relation] reports whether a new tip is
+// a fast-forward, a rewind or a diverged history.
 //
 // # Untrusted repositories
 //

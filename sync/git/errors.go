@@ -59,7 +59,6 @@ type Error struct {
 	Reason Reason
 	Text   string // the problem: one sentence without a period
 	WayOut string // a hint for the user: one sentence without a period; may be empty
-	Path   string // the tree entry concerned, if any
 
 	ctx error // context.Canceled or context.DeadlineExceeded, so that errors.Is finds them
 }
@@ -125,10 +124,6 @@ func fail(r Reason, text, hint string) *Error {
 	return &Error{Reason: r, Text: text, WayOut: hint}
 }
 
-func failPath(r Reason, path, text, hint string) *Error {
-	return &Error{Reason: r, Text: text, WayOut: hint, Path: path}
-}
-
 // explain returns err as an *Error with an operation and without secrets. reason applies if err has none.
 func explain(ctx context.Context, op string, reason Reason, err error, secrets []string) error {
 	if err == nil {
@@ -144,7 +139,6 @@ func explain(ctx context.Context, op string, reason Reason, err error, secrets [
 		mayResultFromCancellation := own == nil || slices.Contains([]Reason{Unreachable, StoreFailed, Corrupt}, own.Reason)
 		if mayResultFromCancellation {
 			out.Reason = TimedOut
-			out.Path = ""
 			if errors.Is(cause, context.DeadlineExceeded) {
 				out.Text = "timed out waiting for the repository"
 				out.WayOut = "check the network, or raise gitopsd's --git-timeout"

@@ -65,7 +65,7 @@ func TestHostileTrees(t *testing.T) {
 			if errors.As(err, &e) && e.WayOut == "" {
 				t.Errorf("%v: no way out", err)
 			}
-			if left, _ := os.ReadDir(filepath.Join(s.dir, "checkouts")); len(left) != 0 {
+			if left, _ := filepath.Glob(filepath.Join(s.dir, "worktrees", "*", "*")); len(left) != 0 {
 				t.Errorf("left on disk: %v", left)
 			}
 		})
@@ -205,7 +205,7 @@ func TestCancelled(t *testing.T) {
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
-	if _, err := s.Fetch(ctx, b.spec(), tip); !errors.Is(err, context.Canceled) || !errors.Is(err, TimedOut) {
+	if _, err := fetch(ctx, s, b.spec(), tip); !errors.Is(err, context.Canceled) || !errors.Is(err, TimedOut) {
 		t.Errorf("got %v", err)
 	}
 	mustPull(t, s, b.spec())

@@ -170,7 +170,7 @@ func (c *Checkout) checkOutLFS(name string, p lfsPointer) error {
 // writeVerified replaces a file only with content that matches the pointer. It needs no fsync,
 // because every use of the cache verifies the content again.
 func (p lfsPointer) writeVerified(file string, content io.Reader, mode fs.FileMode) error {
-	tmp, err := os.CreateTemp(filepath.Dir(file), checkoutTmp)
+	tmp, err := os.CreateTemp(filepath.Dir(file), ".incoming-")
 	if err != nil {
 		return err
 	}

@@ -22,7 +22,7 @@ const (
 )
 
 func conflictIn(name string) error {
-	return failPath(Conflict, name, "merge conflict in "+printable(name, 200), "merge or rebase the branch")
+	return fail(Conflict, "merge conflict in "+printable(name, 200), "merge or rebase the branch")
 }
 
 // VisitMerge is like [Store.Visit], but the files are those of head merged into base. Everything else
@@ -43,20 +43,12 @@ func (s *Store) VisitMerge(
 		if err != nil {
 			return err
 		}
-		write := func(ctx context.Context, r *repository, _ plumbing.Hash) (string, *listing, error) {
-			list, err := s.updateWorktree(ctx, key, r.objects, tree)
-			return s.worktreeDir(key), list, err
-		}
-		if c, err = s.checkOut(ctx, r, spec, Tip{Commit: head, Object: head}, write); err == nil {
-			c.Tree = tree.String()
-		}
+		c, err = s.checkOut(ctx, r, key, spec, Tip{Commit: head, Object: head}, tree)
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	c.worktree = key
-	c.demand = &demand{requested: map[string]bool{}, failures: map[string]string{}}
 	return visit(c)
 }
 

@@ -90,7 +90,7 @@ func TestPushIsSignedAndNeverForced(t *testing.T) {
 		}
 		c.SigningKey = key.Private(t)
 	}
-	if _, err := s.Fetch(t.Context(), spec, Tip{Commit: r.Tip("main")}); err != nil {
+	if _, err := fetch(t.Context(), s, spec, Tip{Commit: r.Tip("main")}); err != nil {
 		t.Error(err)
 	}
 	if r.Git("diff", "--name-only", c.Parent, "main") != "a/f" || r.Git("show", "topic:a/f") != content {

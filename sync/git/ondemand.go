@@ -33,7 +33,7 @@ func (e *entry) isUnfetched() bool { return e.LFS || e.Mode == modeSubmodule }
 // request notes the unfetched entry at or above a path. It returns a suffix for the path's hash,
 // which changes when the entry fails to be fetched.
 func (c *Checkout) request(name string, e *entry) string {
-	if c.demand == nil || len(c.Problems) == 0 {
+	if len(c.Problems) == 0 {
 		return ""
 	}
 	for dir := path.Dir(name); e == nil && dir != "."; dir = path.Dir(dir) {
@@ -55,7 +55,7 @@ func (c *Checkout) request(name string, e *entry) string {
 // reports whether there were any. The caller should then read the checkout again. One that cannot be
 // fetched stays among the Problems, with the cause. It may be called only during [Store.Visit].
 func (c *Checkout) FetchRequested(ctx context.Context) (changed bool, err error) {
-	if c.demand == nil || len(c.demand.requested) == 0 {
+	if len(c.demand.requested) == 0 {
 		return false, nil
 	}
 	names := slices.Sorted(maps.Keys(c.demand.requested))
@@ -104,7 +104,7 @@ func (c *Checkout) recordFailure(name, kind string, err error) {
 }
 
 // Incomplete reports whether a requested submodule or LFS file could not be fetched.
-func (c *Checkout) Incomplete() bool { return c.demand != nil && len(c.demand.failures) > 0 }
+func (c *Checkout) Incomplete() bool { return len(c.demand.failures) > 0 }
 
 // Submodules returns the directories of the submodules that are checked out.
 func (c *Checkout) Submodules() (dirs []string) {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"strings"
 )
 
 // Step is one check of Test.
@@ -17,22 +16,6 @@ type Step struct {
 
 // Report is the result of Test: the steps in order, up to and including the first that failed.
 type Report struct{ Steps []Step }
-
-// OK reports whether every step passed.
-func (r Report) OK() bool { return len(r.Steps) > 0 && r.Steps[len(r.Steps)-1].OK }
-
-// String has one line for each step.
-func (r Report) String() string {
-	var b strings.Builder
-	for _, s := range r.Steps {
-		mark := "ok    "
-		if !s.OK {
-			mark = "failed"
-		}
-		fmt.Fprintf(&b, "%-12s %s %s\n", s.Name, mark, s.Detail)
-	}
-	return b.String()
-}
 
 // Test checks a source step by step and reports which step fails. It starts from an empty repository, fetches exactly
 // as [Store.Visit] does, and keeps nothing.
@@ -100,7 +83,6 @@ func testSource(ctx context.Context, spec Spec, limits Limits, tmp string) Repor
 	if err != nil {
 		return failed("commit", err)
 	}
-	defer store.Close()
 	var c *Checkout
 	err = store.Visit(ctx, spec.Name, spec, tip, func(visited *Checkout) error {
 		c = visited

@@ -96,7 +96,7 @@ func (e *treeEditor) commit(c NewCommit) (id plumbing.Hash, err error) {
 			return id, err
 		}
 		if !old.isRegular() {
-			return id, failPath(PathNotFound, name, printable(name, 200)+" is not a regular file of the commit",
+			return id, fail(PathNotFound, printable(name, 200)+" is not a regular file of the commit",
 				"move it out of the symbolic link or submodule")
 		}
 		files[name] = leaf{old.mode, e.create(plumbing.BlobObject, data)}

@@ -64,7 +64,7 @@ func TestFailedFetchIsRetriedSoon(t *testing.T) {
 		if mustFail.Swap(false) {
 			nextStatus.Store(http.StatusBadGateway)
 		}
-		_, e.Err = store.Fetch(ctx, e.Spec, e.Tip)
+		_, e.Err = fetch(ctx, store, e.Spec, e.Tip)
 		fetched <- e
 		return e.Err
 	}

@@ -139,7 +139,7 @@ func (s Spec) Location() string {
 	return l.String()
 }
 
-// Check validates the Spec without using the network or the disk. Resolve, Fetch and Test also do so.
+// Check validates the Spec without using the network or the disk. Resolve, Visit and Test also do so.
 func (s Spec) Check() error {
 	_, err := s.location()
 	return explainSpec(s, err)

@@ -1,6 +1,7 @@
 package git
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -52,10 +53,9 @@ func setDefault[T ~int | ~int64](value *T, fallback T) {
 // Store keeps the objects and checkouts of all sources below one directory:
 //
 //	repos/<key>/          a bare repository for each URL, with the recent commits of the followed refs
-//	checkouts/<tree>/     the files of one tree, shared by all sources that have it
 //	worktrees/<key>/      the files of the commit last visited under a name
 //
-// All of it can be deleted while no process uses it: the next Fetch restores it. It is safe for
+// All of it can be deleted while no process uses it: the next Visit restores it. It is safe for
 // concurrent use by one process; operations on one repository wait for each other.
 type Store struct {
 	dir    string
@@ -64,9 +64,6 @@ type Store struct {
 	mu        sync.Mutex          // guards locks and worktrees
 	worktrees map[string]*listing // what each work tree holds; absent if unknown
 	locks     map[string]chan struct{}
-
-	cacheMu sync.Mutex // guards cache
-	cache   *checkoutCache
 }
 
 // maxPacks is the number of packs after which a repository is cloned again. Each fetch adds one.
@@ -78,11 +75,8 @@ func Open(dir string, limits Limits) (*Store, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open the source store: %w", err)
 	}
-	checkouts := filepath.Join(dir, "checkouts")
-	for _, d := range []string{filepath.Join(dir, "repos"), checkouts} {
-		if err := os.MkdirAll(d, 0o700); err != nil {
-			return nil, fmt.Errorf("open the source store: %w", err)
-		}
+	if err := os.MkdirAll(filepath.Join(dir, "repos"), 0o700); err != nil {
+		return nil, fmt.Errorf("open the source store: %w", err)
 	}
 	for _, pattern := range []string{testDirPattern, "repos/*/objects/pack/incoming-*"} { // left by a crash
 		names, _ := fs.Glob(os.DirFS(dir), pattern)
@@ -90,30 +84,22 @@ func Open(dir string, limits Limits) (*Store, error) {
 			_ = os.RemoveAll(filepath.Join(dir, name))
 		}
 	}
-	root, err := os.OpenRoot(checkouts)
-	if err != nil {
-		return nil, fmt.Errorf("open the source store: %w", err)
-	}
-	limits = limits.withDefaults()
-	// A checkout depends only on the limits that apply to trees.
-	treeLimits := Limits{File: limits.File, Tree: limits.Tree, Entries: limits.Entries, Depth: limits.Depth}
 	return &Store{
 		dir:       dir,
-		limits:    limits,
+		limits:    limits.withDefaults(),
 		locks:     map[string]chan struct{}{},
 		worktrees: map[string]*listing{},
-		cache:     &checkoutCache{root: root, dir: checkouts, limits: treeLimits, verified: map[string]bool{}},
 	}, nil
 }
 
-// Close releases the Store's directory handle.
-func (s *Store) Close() error { return s.cache.root.Close() }
+// Close has nothing to release, because a Store keeps no file open between operations.
+func (s *Store) Close() error { return nil }
 
 // Tip is what a branch or tag points to.
 type Tip struct {
 	Ref    string // short name, "main" or "v1.2"
 	Commit string // the commit's ID, hex
-	Object string // the annotated tag's ID for an annotated tag, else the same as Commit; if empty, Fetch finds it
+	Object string // the annotated tag's ID for an annotated tag, else the same as Commit; if empty, Visit finds it
 }
 
 // Resolve returns the tip of the source's ref, without fetching objects.
@@ -170,17 +156,8 @@ func (s *Store) withRepository(
 	})
 }
 
-// Fetch fetches the commit of tip, verifies its signature as spec requires, validates its tree and writes its files. No
-// file is written before the signature is verified. A stored commit needs no network, and a stored tree is not written
-// again. A fault of the whole commit is an error; a fault of one path is among the Problems of the Checkout.
-func (s *Store) Fetch(ctx context.Context, spec Spec, tip Tip) (*Checkout, error) {
-	return s.fetch(ctx, spec, tip, s.writeCheckout)
-}
-
-// treeWriter puts the files of a tree on disk and returns their directory.
-type treeWriter func(context.Context, *repository, plumbing.Hash) (string, *listing, error)
-
-func (s *Store) fetch(ctx context.Context, spec Spec, tip Tip, write treeWriter) (c *Checkout, err error) {
+// fetch fetches the commit of tip, and checks it out in a work tree.
+func (s *Store) fetch(ctx context.Context, worktree string, spec Spec, tip Tip) (c *Checkout, err error) {
 	if spec.TagRange != "" { // a signature is that of one tag
 		spec.Tag, spec.TagRange = tip.Ref, ""
 	}
@@ -201,7 +178,7 @@ func (s *Store) fetch(ctx context.Context, spec Spec, tip Tip, write treeWriter)
 		if err != nil {
 			return err
 		}
-		c, err = s.checkOut(ctx, repo, spec, tip, write)
+		c, err = s.checkOut(ctx, repo, worktree, spec, tip, plumbing.ZeroHash)
 		if errors.Is(err, Corrupt) && reused {
 			// The local copy may be damaged. Fetch it again before reporting the remote as corrupt.
 			if err := repo.reset(); err != nil {
@@ -210,7 +187,7 @@ func (s *Store) fetch(ctx context.Context, spec Spec, tip Tip, write treeWriter)
 			if _, err := repo.ensure(ctx, tip); err != nil {
 				return err
 			}
-			c, err = s.checkOut(ctx, repo, spec, tip, write)
+			c, err = s.checkOut(ctx, repo, worktree, spec, tip, plumbing.ZeroHash)
 		}
 		if lookupErr != nil && errors.Is(err, Unsigned) {
 			return lookupErr // the signature may be on the tag that could not be resolved
@@ -241,8 +218,10 @@ func (r *repository) tagObject(ctx context.Context, commit string) (string, erro
 	return commit, nil
 }
 
-// checkOut verifies the tip and writes the files of its tree.
-func (s *Store) checkOut(ctx context.Context, repo *repository, spec Spec, tip Tip, write treeWriter) (*Checkout, error) {
+// checkOut verifies the tip, and writes the files of a tree to a work tree. A zero tree stands for that of the tip.
+func (s *Store) checkOut(
+	ctx context.Context, repo *repository, worktree string, spec Spec, tip Tip, tree plumbing.Hash,
+) (*Checkout, error) {
 	objects := repo.objects
 	if _, end, err := peel(objects, plumbing.NewHash(tip.Object)); err != nil {
 		return nil, err
@@ -257,47 +236,22 @@ func (s *Store) checkOut(ctx context.Context, repo *repository, spec Spec, tip T
 	if err != nil {
 		return nil, err
 	}
-	dir, list, err := write(ctx, repo, commit.tree)
+	tree = cmp.Or(tree, commit.tree)
+	list, err := s.updateWorktree(ctx, worktree, objects, tree)
 	if err != nil {
 		return nil, err
 	}
-	tree := commit.tree.String()
 	if p := cleanSubPath(spec.Path); p != "" {
 		if e, ok := list.find(p); !ok || !e.isCheckedOutDir() {
-			return nil, failPath(PathNotFound, p, fmt.Sprintf("the commit has no directory %q", printable(p, 200)),
+			return nil, fail(PathNotFound, fmt.Sprintf("the commit has no directory %q", printable(p, 200)),
 				list.suggestDirs(p))
 		}
 	}
-	repo.lastTree = tree
 	return &Checkout{
-		Dir: dir, Ref: tip.Ref, Commit: tip.Commit, Tree: tree,
-		Author: commit.author, Subject: commit.subject, When: commit.when, Signer: signer,
-		Problems: slices.Clone(list.Problems), list: list, store: s, spec: &spec,
+		Dir: s.worktreeDir(worktree), Ref: tip.Ref, Commit: tip.Commit, Tree: tree.String(), Signer: signer,
+		Problems: slices.Clone(list.Problems), list: list, store: s, spec: &spec, worktree: worktree,
+		demand: &demand{requested: map[string]bool{}, failures: map[string]string{}},
 	}, nil
-}
-
-func (s *Store) writeCheckout(ctx context.Context, repo *repository, tree plumbing.Hash) (string, *listing, error) {
-	objects := repo.objects
-	dir := s.cache.path(tree.String())
-	s.cacheMu.Lock()
-	defer s.cacheMu.Unlock()
-	if list, ok := s.cache.open(tree.String()); ok {
-		return dir, list, nil
-	}
-	var prev *previous
-	if repo.lastTree != "" {
-		if old, ok := s.cache.open(repo.lastTree); ok {
-			prev = &previous{tree: repo.lastTree, list: old}
-		}
-	}
-	list, err := listTree(objects, tree, s.limits, prev)
-	if err != nil {
-		return "", nil, err
-	}
-	if err := s.cache.write(ctx, objects, tree.String(), list, prev); err != nil {
-		return "", nil, err
-	}
-	return dir, list, nil
 }
 
 // suggestDirs returns a hint with the directories that the user may have meant by p.
@@ -307,11 +261,7 @@ func (l *listing) suggestDirs(p string) string {
 	}
 	parent := p
 	for parent != "" {
-		if i := strings.LastIndexByte(parent, '/'); i >= 0 {
-			parent = parent[:i]
-		} else {
-			parent = ""
-		}
+		parent = parent[:max(strings.LastIndexByte(parent, '/'), 0)]
 		if e, ok := l.find(parent); ok && e.Mode == modeDir {
 			break
 		}
@@ -329,21 +279,6 @@ func (l *listing) suggestDirs(p string) string {
 		return "there is no directory at that level"
 	}
 	return "available: " + abbreviateList(names)
-}
-
-// Prune removes the checkouts whose tree is not in keep. The caller names the trees (Checkout.Tree) of
-// every revision it may still read files of.
-func (s *Store) Prune(keep []string) error {
-	s.cacheMu.Lock()
-	defer s.cacheMu.Unlock()
-	kept := map[string]bool{}
-	for _, t := range keep {
-		kept[t] = true
-	}
-	if err := s.cache.prune(kept); err != nil {
-		return fmt.Errorf("prune checkouts: %w", err)
-	}
-	return nil
 }
 
 // Forget removes the repositories that none of specs reads.
@@ -394,13 +329,12 @@ func (s *Store) lock(ctx context.Context, key string) (unlock func(), err error)
 // repository is a bare repository of the Store. Besides its packs it has two files: tips lists the fetched tips, newest
 // first, and shallow lists the commits without parents, in Git's format.
 type repository struct {
-	dir      string
-	origin   origin
-	limits   Limits
-	tips     []storedTip
-	shallow  []string
-	lastTree string // of the latest checkout, whose files the next one may hard-link
-	dirty    bool
+	dir     string
+	origin  origin
+	limits  Limits
+	tips    []storedTip
+	shallow []string
+	dirty   bool
 
 	objects *objectStore
 }
@@ -422,9 +356,7 @@ func openRepository(ctx context.Context, dir string, from origin, limits Limits)
 	}
 	for _, line := range readLines(filepath.Join(dir, "tips")) {
 		f := strings.Fields(line)
-		if len(f) == 2 && f[0] == "tree" {
-			r.lastTree = f[1]
-		} else if len(f) == 2 && isHexID(f[0]) && isHexID(f[1]) {
+		if len(f) == 2 && isHexID(f[0]) && isHexID(f[1]) {
 			r.tips = append(r.tips, storedTip{f[0], f[1]})
 		}
 	}
@@ -586,7 +518,6 @@ func (r *repository) reclone(ctx context.Context, tip Tip) error {
 	if len(r.tips) > 0 && !n.has(r.tips[0].commit) {
 		return fail(StoreFailed, "the last tip is not in the fresh history", "")
 	}
-	n.lastTree = r.lastTree
 	n.close()
 	r.objects.close()
 	old := r.dir + ".old"
@@ -616,9 +547,6 @@ func (r *repository) save() {
 	var b strings.Builder
 	for _, t := range r.tips {
 		fmt.Fprintf(&b, "%s %s\n", t.commit, t.object)
-	}
-	if r.lastTree != "" {
-		fmt.Fprintf(&b, "tree %s\n", r.lastTree)
 	}
 	r.saveIfChanged("tips", b.String())
 	if r.dirty {

@@ -6,7 +6,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -22,7 +21,7 @@ func TestFetchWritesTheCommit(t *testing.T) {
 	if diff := cmp.Diff(files, readCheckout(t, c.Dir)); diff != "" {
 		t.Fatal(diff)
 	}
-	if c.Commit != id || c.Ref != "main" || c.Author != "Ann <ann@example.com>" || c.Subject != "change 1" || len(c.Problems) != 0 {
+	if c.Commit != id || c.Ref != "main" || len(c.Problems) != 0 {
 		t.Errorf("checkout: %+v", c)
 	}
 	for name, want := range map[string]os.FileMode{"run.sh": 0o555, "a/b/c": 0o444} {
@@ -47,65 +46,15 @@ func TestFetchWritesTheCommit(t *testing.T) {
 	}
 }
 
-func TestUnchangedFilesAreShared(t *testing.T) {
+func TestPruneRemovesOldCheckouts(t *testing.T) {
 	t.Parallel()
-	b := newRepo(t)
-	b.push(map[string]string{"same": "1", "other": "1", "exec": "x"})
 	s := newStore(t, Limits{})
-	first := mustPull(t, s, b.spec())
-	b.push(map[string]string{"same": "1", "other": "2", "exec": "#!x"})
-	second := mustPull(t, s, b.spec())
-	inode := func(c *Checkout, name string) uint64 {
-		st, err := os.Stat(filepath.Join(c.Dir, name))
-		if err != nil {
-			t.Fatal(err)
-		}
-		return st.Sys().(*syscall.Stat_t).Ino
-	}
-	if inode(first, "same") != inode(second, "same") {
-		t.Error("the unchanged file was written again")
-	}
-	if inode(first, "other") == inode(second, "other") {
-		t.Error("the changed file is shared")
-	}
-	if got := readCheckout(t, first.Dir)["other"]; got != "1" {
-		t.Errorf("the first checkout changed: %q", got)
-	}
-}
-
-func TestSameTreeIsOneCheckout(t *testing.T) {
-	t.Parallel()
-	b := newRepo(t)
-	b.push(map[string]string{"a": "1"})
-	s := newStore(t, Limits{})
-	first := mustPull(t, s, b.spec())
-	b.push(map[string]string{"a": "1"})
-	second := mustPull(t, s, b.spec())
-	if first.Dir != second.Dir || first.Commit == second.Commit {
-		t.Errorf("dirs %s %s, commits %s %s", first.Dir, second.Dir, first.Commit, second.Commit)
-	}
-}
-
-func TestPruneKeepsWhatIsNamed(t *testing.T) {
-	t.Parallel()
-	b := newRepo(t)
-	b.push(map[string]string{"a": "1"})
-	s := newStore(t, Limits{})
-	first := mustPull(t, s, b.spec())
-	b.push(map[string]string{"a": "2"})
-	second := mustPull(t, s, b.spec())
-	if err := s.Prune([]string{second.Tree}); err != nil {
+	old := filepath.Join(s.dir, "checkouts")
+	if err := errors.Join(os.MkdirAll(filepath.Join(old, "tree", "files"), 0o700), s.PruneWorktrees(t.Context(), nil)); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := os.Stat(first.Dir); !os.IsNotExist(err) {
-		t.Errorf("the first checkout is still there: %v", err)
-	}
-	if got := readCheckout(t, second.Dir); got["a"] != "2" {
-		t.Errorf("the second checkout: %v", got)
-	}
-	// What was pruned comes back from the objects that are here.
-	if c, err := s.Fetch(testCtx(t), b.spec(), Tip{Ref: "main", Commit: first.Commit}); err != nil || readCheckout(t, c.Dir)["a"] != "1" {
-		t.Errorf("fetch of the pruned commit: %v %v", c, err)
+	if _, err := os.Stat(old); !os.IsNotExist(err) {
+		t.Errorf("the checkouts are still there: %v", err)
 	}
 }
 
@@ -158,7 +107,7 @@ func TestDamagedObjectsAreFetchedAgain(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := s.Prune(nil); err != nil {
+	if err := s.PruneWorktrees(t.Context(), nil); err != nil {
 		t.Fatal(err)
 	}
 	if got := readCheckout(t, mustPull(t, s, b.spec()).Dir); got["a"] != "1" || got["b"] != "2" {

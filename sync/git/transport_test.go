@@ -402,7 +402,7 @@ func TestCredentialsInTheURL(t *testing.T) {
 	mustPull(t, newStore(t, Limits{}), spec)
 	spec.Branch = "no"
 	_, err := pull(t, newStore(t, Limits{}), spec)
-	shown := fmt.Sprintf("%v %+v %#v %s %q %v", spec, spec, spec, spec, spec, err) + spec.Location() + newStore(t, Limits{}).Test(testCtx(t), spec).String()
+	shown := fmt.Sprintf("%v %+v %#v %s %q %v", spec, spec, spec, spec, spec, err) + spec.Location() + fmt.Sprint(newStore(t, Limits{}).Test(testCtx(t), spec))
 	var log strings.Builder
 	slog.New(slog.NewTextHandler(&log, nil)).Info("x", "spec", spec, "auth", spec.Auth, "error", err)
 	slog.New(slog.NewJSONHandler(&log, nil)).Info("x", "spec", spec, "event", Event{Spec: spec, Err: err}, "auth", Auth{Token: canary, PrivateKey: canary, Passphrase: canary}, "error", err)
@@ -548,10 +548,10 @@ func TestSourceTest(t *testing.T) {
 			}
 			got = append(got, mark+s.Name)
 		}
-		if strings.Join(got, " ") != c.steps || rep.OK() == strings.Contains(c.steps, "!") {
-			t.Errorf("%s: %s\n%s", name, got, rep)
+		if strings.Join(got, " ") != c.steps || hasPassed(rep) == strings.Contains(c.steps, "!") {
+			t.Errorf("%s: %s\n%v", name, got, rep)
 		}
-		if strings.Contains(rep.String(), canary) {
+		if strings.Contains(fmt.Sprint(rep), canary) {
 			t.Errorf("%s: the token is shown", name)
 		}
 	}

@@ -13,16 +13,16 @@ import (
 
 // entry is one file, directory or link of a commit.
 type entry struct {
-	Path   string `json:"p"`
-	Mode   string `json:"m"`
-	ID     string `json:"i"`
-	Size   int64  `json:"s,omitempty"` // of a file
-	Target string `json:"t,omitempty"` // of a link
-	LFS    bool   `json:"l,omitempty"` // a Git LFS pointer; known once the file was read
-	Absent bool   `json:"a,omitempty"` // not written, for a reason that is among the problems
+	Path   string
+	Mode   string
+	ID     string
+	Size   int64  // of a file
+	Target string // of a link
+	LFS    bool   // a Git LFS pointer; known once the file was read
+	Absent bool   // not written, for a reason that is among the problems
 
 	// Object has replaced the pointer on disk. LFS is false then.
-	Object lfsPointer `json:"-"`
+	Object lfsPointer
 }
 
 func (e *entry) isCheckedOutDir() bool { return e.Mode == modeDir && !e.Absent }
@@ -49,12 +49,9 @@ func (l *listing) addProblem(p string, kind ProblemKind, text string) {
 // listTree lists and validates every entry of a tree, before anything is written. An error rejects the commit; a fault
 // of one path becomes a Problem. Subtrees that are unchanged since prev are reused, so the cost depends on the size of
 // the change.
-func listTree(objects *objectStore, root plumbing.Hash, limits Limits, prev *previous) (*listing, error) {
-	t := &treeLister{objects: objects, limits: limits, out: &listing{}}
-	if prev != nil {
-		t.old = prev.list
-		t.out.Entries = make([]entry, 0, len(t.old.Entries)+16)
-	}
+func listTree(objects *objectStore, root plumbing.Hash, limits Limits, prev *listing) (*listing, error) {
+	t := &treeLister{objects: objects, limits: limits, old: prev, out: &listing{}}
+	t.out.Entries = make([]entry, 0, len(prev.Entries)+16)
 	if err := t.listDir(root, "", 0); err != nil {
 		return nil, err
 	}
@@ -75,7 +72,7 @@ type treeLister struct {
 // reuseSubtree copies an unchanged directory from the old listing, and reports whether it did. One that contains a
 // problem is read again, to report it again. Links are always resolved again, because their targets may have changed.
 func (t *treeLister) reuseSubtree(id plumbing.Hash, dir string) (bool, error) {
-	if t.old == nil || dir == "" {
+	if dir == "" {
 		return false, nil
 	}
 	if old, ok := t.old.find(dir); !ok || !old.isCheckedOutDir() || old.ID != id.String() {
@@ -116,7 +113,7 @@ func (t *treeLister) listDir(id plumbing.Hash, dir string, depth int) error {
 		return err
 	}
 	if depth > t.limits.Depth {
-		return failPath(TooLarge, dir,
+		return fail(TooLarge,
 			fmt.Sprintf("directory %q is more than %d levels deep", printable(dir, 200), t.limits.Depth),
 			"flatten the repository")
 	}
@@ -130,7 +127,7 @@ func (t *treeLister) listDir(id plumbing.Hash, dir string, depth int) error {
 		if dir != "" {
 			where = fmt.Sprintf("directory %q", printable(dir, 200))
 		}
-		return failPath(Corrupt, dir, where+" "+err.Error(), hintFsck)
+		return fail(Corrupt, where+" "+err.Error(), hintFsck)
 	}
 	if err := t.add(entry{Path: dir, Mode: modeDir, ID: id.String()}); err != nil {
 		return err
@@ -144,7 +141,7 @@ func (t *treeLister) listDir(id plumbing.Hash, dir string, depth int) error {
 		full := path.Join(dir, e.name)
 		if kind, why := classifyName(e.name); kind == nameUnsafe {
 			full = strings.TrimPrefix(dir+"/"+e.name, "/") // path.Join would resolve ..
-			return failPath(Hostile, printable(full, 200),
+			return fail(Hostile,
 				fmt.Sprintf("entry %q has a name that %s; Git does not create such entries", printable(full, 200), why),
 				"find out who pushed this commit, and remove the entry from it")
 		} else if kind == nameUnsupported {
@@ -181,7 +178,7 @@ func (t *treeLister) listEntry(e treeEntry, full string, depth int) error {
 		return t.add(entry{Path: full, Mode: modeLink, ID: e.id.String(), Target: string(raw)})
 	case modeFile, modeFileOld, modeExec:
 	default:
-		return failPath(Hostile, full, fmt.Sprintf("entry %q has the mode %s, which Git does not support",
+		return fail(Hostile, fmt.Sprintf("entry %q has the mode %s, which Git does not support",
 			printable(full, 200), printable(e.mode, 10)), hintFsck)
 	}
 	mode := e.mode
@@ -206,10 +203,8 @@ func (t *treeLister) listEntry(e treeEntry, full string, depth int) error {
 
 // fileSize reads the object only if the file has changed.
 func (t *treeLister) fileSize(id plumbing.Hash, full string) (int64, error) {
-	if t.old != nil {
-		if old, ok := t.old.find(full); ok && old.Size > 0 && old.ID == id.String() {
-			return old.Size, nil
-		}
+	if old, ok := t.old.find(full); ok && old.Size > 0 && old.ID == id.String() {
+		return old.Size, nil
 	}
 	blob, err := t.objects.get(plumbing.BlobObject, id)
 	if err != nil {
@@ -221,7 +216,7 @@ func (t *treeLister) fileSize(id plumbing.Hash, full string) (int64, error) {
 // addSize adds the size of a file that will be written.
 func (t *treeLister) addSize(p string, size int64) error {
 	if t.total += size; t.total > t.limits.Tree {
-		return failPath(TooLarge, p, "the files of the commit are larger than "+plain.Size(t.limits.Tree)+" together",
+		return fail(TooLarge, "the files of the commit are larger than "+plain.Size(t.limits.Tree)+" together",
 			hintTooLarge)
 	}
 	return nil
@@ -233,7 +228,7 @@ func (t *treeLister) add(e entry) error {
 			"move the deployed files to a separate repository")
 	}
 	if len(e.Path) > 4000 {
-		return failPath(TooLarge, printable(e.Path, 200), "a path of the commit is longer than 4000 bytes", "shorten it")
+		return fail(TooLarge, "a path of the commit is longer than 4000 bytes", "shorten it")
 	}
 	t.out.Entries = append(t.out.Entries, e)
 	return nil

@@ -174,7 +174,7 @@ func TestVerifyCommits(t *testing.T) {
 			if !errors.Is(err, c.reason) || !strings.Contains(err.Error(), c.text) {
 				t.Fatalf("got %v\nwant %s … %q", err, c.reason, c.text)
 			}
-			if left, _ := os.ReadDir(filepath.Join(s.dir, "checkouts")); len(left) != 0 {
+			if left, _ := filepath.Glob(filepath.Join(s.dir, "worktrees", "*", "*")); len(left) != 0 {
 				t.Error("a commit that was not verified was written")
 			}
 		})
@@ -230,7 +230,7 @@ func TestVerifyTags(t *testing.T) {
 	// A tip that pairs a signed tag with another commit than the one it names.
 	spec := b.spec()
 	spec.Tag, spec.Verify = "v1", verify
-	if _, err := newStore(t, Limits{}).Fetch(testCtx(t), spec, Tip{Ref: "v1", Commit: b.commitTree(tree), Object: tagObject(commit, "commit", "v1", ann)}); err == nil {
+	if _, err := fetch(testCtx(t), newStore(t, Limits{}), spec, Tip{Ref: "v1", Commit: b.commitTree(tree), Object: tagObject(commit, "commit", "v1", ann)}); err == nil {
 		t.Error("a tip whose tag names another commit was taken")
 	}
 }

@@ -318,7 +318,7 @@ func TestWebhookOfARenamedRepository(t *testing.T) {
 			t.Errorf("a webhook of %s matches %d sources, want %d", path, got, want)
 		}
 	}
-	if report := newStore(t, Limits{}).Test(testCtx(t), spec); !report.OK() || !strings.Contains(report.String(), server+"/repo.git") {
+	if report := newStore(t, Limits{}).Test(testCtx(t), spec); !hasPassed(report) || !strings.Contains(fmt.Sprint(report), server+"/repo.git") {
 		t.Errorf("the test does not name the new URL:\n%s", report)
 	}
 }

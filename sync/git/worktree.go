@@ -15,9 +15,13 @@ import (
 	"github.com/go-git/go-git/v5/plumbing"
 )
 
-// Visit is like Fetch, but updates the work tree with the given name in place, so a commit costs only what it
-// changes. The files in Checkout.Dir are valid until visit returns; [Checkout.Open] also works afterward. Visits under
-// one name run one at a time.
+// Visit fetches the commit of tip, verifies its signature as spec requires, validates its tree and writes its files. No
+// file is written before the signature is verified, and a stored commit needs no network. A fault of the whole commit
+// is an error; a fault of one path is among the Problems of the Checkout.
+//
+// The work tree with the given name is updated in place, so a commit costs only what it changes. The files in
+// Checkout.Dir are valid until visit returns; [Checkout.Open] also works afterward. Visits under one name run one at a
+// time.
 func (s *Store) Visit(ctx context.Context, name string, spec Spec, tip Tip, visit func(*Checkout) error) error {
 	key := worktreeKey(name)
 	unlock, err := s.lock(ctx, key)
@@ -25,15 +29,10 @@ func (s *Store) Visit(ctx context.Context, name string, spec Spec, tip Tip, visi
 		return explain(ctx, "fetch "+spec.String(), TimedOut, err, spec.secrets())
 	}
 	defer unlock()
-	c, err := s.fetch(ctx, spec, tip, func(ctx context.Context, r *repository, id plumbing.Hash) (string, *listing, error) {
-		list, err := s.updateWorktree(ctx, key, r.objects, id)
-		return s.worktreeDir(key), list, err
-	})
+	c, err := s.fetch(ctx, key, spec, tip)
 	if err != nil {
 		return err
 	}
-	c.worktree = key
-	c.demand = &demand{requested: map[string]bool{}, failures: map[string]string{}}
 	return visit(c)
 }
 
@@ -63,7 +62,7 @@ func (s *Store) updateWorktree(ctx context.Context, key string, from *objectStor
 			return nil, err
 		}
 	}
-	list, err := listTree(from, id, s.limits, &previous{list: old})
+	list, err := listTree(from, id, s.limits, old)
 	if err != nil {
 		return nil, err
 	}
@@ -131,12 +130,14 @@ func applyListing(ctx context.Context, root *os.Root, objects *objectStore, old,
 	return nil
 }
 
-// PruneWorktrees removes the work trees whose name is not in keep. It waits for visits to those.
+// PruneWorktrees removes the work trees whose name is not in keep, and the checkouts of release 0.1.0. It waits for
+// visits to those work trees.
 func (s *Store) PruneWorktrees(ctx context.Context, keep []string) error {
 	entries, err := os.ReadDir(s.worktreeDir(""))
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil
+		err = nil
 	}
+	err = errors.Join(err, os.RemoveAll(filepath.Join(s.dir, "checkouts")))
 	for _, e := range entries {
 		if slices.ContainsFunc(keep, func(name string) bool { return worktreeKey(name) == e.Name() }) {
 			continue
@@ -187,10 +188,8 @@ func (c *Checkout) Open(ctx context.Context, name string) (file io.ReadCloser, e
 func (c *Checkout) openOnDisk(e *entry) *os.File {
 	c.store.mu.Lock()
 	defer c.store.mu.Unlock()
-	if c.worktree != "" {
-		if now, ok := c.store.worktrees[c.worktree].resolve(e.Path); !ok || now.ID != e.ID || now.Object != e.Object {
-			return nil
-		}
+	if now, ok := c.store.worktrees[c.worktree].resolve(e.Path); !ok || now.ID != e.ID || now.Object != e.Object {
+		return nil
 	}
 	f, _ := os.OpenInRoot(c.Dir, e.Path)
 	return f

@@ -42,7 +42,7 @@ func TestWorktreeEqualsFreshCheckout(t *testing.T) {
 				err := s.Visit(t.Context(), "shop", b.spec(), Tip{Commit: w.Commit}, func(c *Checkout) error {
 					diff := cmp.Diff(readCheckout(t, w.Dir), readCheckout(t, c.Dir)) + cmp.Diff(w.Problems, c.Problems)
 					if diff != "" {
-						t.Errorf("from %s to %s: %s", from.Subject, to.Subject, diff)
+						t.Errorf("from %s to %s: %s", from.Commit, to.Commit, diff)
 					}
 					return nil
 				})
