@@ -66,7 +66,7 @@ Exit codes: 0 success, 2 error.`,
 			return c.operate(ctx, op)
 		}),
 	}
-	cmd.Flags().StringVar(&op.Revision, "revision", "", "approve only this `commit` (hash or prefix)")
+	cmd.Flags().StringVar(&op.Revision, "revision", "", "approve only this `commit` (hash, prefix or version tag)")
 	cmd.Flags().BoolVar(&restore, "restore", false, "resume scheduling after gitopsd restore --same-cluster")
 	cmd.Flags().StringVar(&op.Node, "trust", "", "with --restore, adopt the state replica of this restricted `node`")
 	cmd.MarkFlagsMutuallyExclusive("restore", "revision")

@@ -12,6 +12,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api/report"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 func (c *cli) historyCmd() *cobra.Command {
@@ -85,7 +86,10 @@ func (c *cli) historyTable(h api.StackHistory) *table {
 			text(o.Release[:min(12, len(o.Release))]), text(revision(o.To)))
 		refs = append(refs, o.Revision.Ref)
 	}
-	if slices.ContainsFunc(refs, func(ref string) bool { return ref != refs[0] }) { // as with a range of tags
+	isOtherBranch := func(ref string) bool { // the first column has a version
+		return ref != refs[0] && manifest.Revision{Ref: ref}.Version() == ""
+	}
+	if slices.ContainsFunc(refs, isOtherBranch) {
 		at := slices.Index(t.columns, "REASON")
 		t.columns = slices.Insert(t.columns, at, "REF")
 		for i, ref := range refs {

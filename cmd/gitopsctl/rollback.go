@@ -14,7 +14,7 @@ func (c *cli) rollbackCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "rollback STACK [REVISION]",
 		Short: "Roll a stack back and pin it",
-		Long: `Roll a stack back to the last Deployed revision, or to any earlier commit of its source. Services
+		Long: `Roll a stack back to the last Deployed revision, or to an earlier commit or tag. Services
 are replaced by their update policy, without canary or blue-green steps. The stack ignores new commits
 until you run unpin. To roll back further, specify a commit. Undoing the last deployment also restores
 its secrets, variables and digests. A commit that you specify gets the current secrets and variables.
@@ -30,6 +30,7 @@ old version then does not work, it says so, the restored data stays, and --wait 
 
 ` + waitExitCodes,
 		Example: "  gitopsctl rollback shop --wait\n" +
+			"  gitopsctl rollback shop v1.4.0\n" +
 			"  gitopsctl rollback shop 2f6c1a9 --reason 'checkout is broken'",
 		Args:              cobra.RangeArgs(1, 2),
 		ValidArgsFunction: c.complete(oneOf(stackNames)),

@@ -47,7 +47,7 @@ func Abort(v *state.View, stack, service string, why state.Reason, now time.Time
 }
 
 // RollbackTarget returns the entry of a stack's history that a manual rollback selects. commit is a
-// prefix; if it is empty, the newest deployed entry that changes something is selected. One commit can
+// prefix or a version; if it is empty, the newest deployed entry that changes something is selected. One commit can
 // have several releases, because variables, secrets and digests change, so a deployed entry precedes a newer failed one.
 // The prefix of a release selects exactly that one.
 func RollbackTarget(v *state.View, stack state.Stack, commit string) (target state.Outcome, found bool) {
@@ -57,6 +57,7 @@ func RollbackTarget(v *state.View, stack state.Stack, commit string) (target sta
 	if o, isNamed := findByRelease(v, &stack, commit); isNamed {
 		return o, true
 	}
+	commit = commitOfName(&stack, commit)
 	// After a failure, a return to the same release ends the deployment that failed.
 	hasSucceeded := stack.Outcome.Kind == state.Deployed && stack.Pinned == nil
 	needsOtherRelease := hasSucceeded || stack.Outcome.Trigger.Kind == state.TriggerImage
@@ -86,6 +87,16 @@ func RollbackTarget(v *state.View, stack state.Stack, commit string) (target sta
 		}
 	}
 	return target, found
+}
+
+// commitOfName returns the commit that a version has last stood for in a stack. It returns any other name as it is.
+func commitOfName(s *state.Stack, name string) string {
+	for _, o := range append([]state.Outcome{s.Outcome}, s.History...) {
+		if o.Revision.HasName(name) && !strings.HasPrefix(o.Revision.Commit, name) {
+			return o.Revision.Commit
+		}
+	}
+	return name
 }
 
 // minReleasePrefix is the number of characters that name a release.

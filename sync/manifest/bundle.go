@@ -1,6 +1,11 @@
 package manifest
 
-import "encoding/json"
+import (
+	"encoding/json"
+	"fmt"
+	"regexp"
+	"strings"
+)
 
 // Bundle is one rendered revision of a source.
 type Bundle struct {
@@ -52,6 +57,8 @@ type FoundStack struct {
 	Filled []string `json:"filled,omitempty"`
 	// UsesCommit is set if a variable such as GITOPS_COMMIT changes how it renders.
 	UsesCommit bool `json:"-"`
+	// TaggedImages lists the images whose name has GITOPS_TAG.
+	TaggedImages []string `json:"-"`
 }
 
 // BlobRef locates the bytes of a blob: in a file of the checkout, or in Data.
@@ -81,6 +88,29 @@ func (r Revision) String() string {
 		return kind + ":" + short
 	}
 	return r.Ref + "@" + kind + ":" + short
+}
+
+var versionRef = regexp.MustCompile(`^(v\d|\d+\.\d)`)
+
+// Version returns the ref if it is named like the tag of a release, as all those of a range are, or "".
+func (r Revision) Version() string {
+	if !versionRef.MatchString(r.Ref) {
+		return ""
+	}
+	return r.Ref
+}
+
+// Short formats a revision for tables and titles: 2f6c0d1b, or v1.2.0@2f6c0d1b, because a tag can move.
+func (r Revision) Short() string {
+	return strings.Trim(fmt.Sprintf("%s@%.8s", r.Version(), r.Commit), "@")
+}
+
+// HasName reports whether a name is the start of the commit, the version, or both as in [Revision.Short].
+func (r Revision) HasName(name string) bool {
+	if version, commit, hasBoth := strings.Cut(name, "@"); hasBoth {
+		return version == r.Ref && strings.HasPrefix(r.Commit, commit)
+	}
+	return strings.HasPrefix(r.Commit, name) || name == r.Version()
 }
 
 // Settings are the settings of gitops.yaml for the whole source.

@@ -17,8 +17,8 @@ import (
 // Width is the number of columns that messages fit into.
 const Width = 100
 
-// Commit returns the short ID of a revision's commit, or "".
-func Commit(r manifest.Revision) string { return fmt.Sprintf("%.8s", r.Commit) }
+// Commit returns the short name of a revision, or "".
+func Commit(r manifest.Revision) string { return r.Short() }
 
 // Hang returns the prefix and the text, broken into lines of at most width columns, the later ones after the margin.
 // Code in backticks stays on one line if it can, so that a command can be copied. Longer words are not broken.

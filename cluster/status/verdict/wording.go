@@ -8,6 +8,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/status/explain"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // This file lays out messages for people. It decides nothing but which words go on which line.
@@ -34,10 +35,15 @@ func lowerFirst(text string) string {
 }
 
 // revisionText matches what [manifest.Revision.String] returns for a commit.
-var revisionText = regexp.MustCompile(`(?:[^\s@(]+@|\b)sha(?:1|256):([0-9a-f]{8})\b`)
+var revisionText = regexp.MustCompile(`(?:([^\s@(]+)@|\b)sha(?:1|256):([0-9a-f]{8})\b`)
 
-// ShortCommits replaces the revisions in a message, such as main@sha1:8d641cd1, with their commit IDs.
-func ShortCommits(message string) string { return revisionText.ReplaceAllString(message, "$1") }
+// ShortCommits replaces the revisions in a message, such as main@sha1:8d641cd1, with [manifest.Revision.Short].
+func ShortCommits(message string) string {
+	return revisionText.ReplaceAllStringFunc(message, func(text string) string {
+		parts := revisionText.FindStringSubmatch(text)
+		return manifest.Revision{Ref: parts[1], Commit: parts[2]}.Short()
+	})
+}
 
 // Described returns the concern with a Title, a Cause and a Next step, derived from its reason and message where it
 // has none, as from a daemon up to 0.3.0.
