@@ -17,7 +17,7 @@ const seedChangedRule = "seed-changed"
 // changes none of them, and adds notices about changes that have no effect. Tags keep their refreshed
 // digests. CarryOver is idempotent and does not modify b.
 func CarryOver(v *state.View, b *manifest.Bundle) *manifest.Bundle {
-	rendered := limitNestedMounts(v, keepWorkCopies(v, withoutDigests(keepDroppedServices(v, b))))
+	rendered := limitNestedMounts(v, keepWorkCopies(v, withoutDigests(withMovedTags(v, keepDroppedServices(v, b)))))
 	b = compat.WithoutCrashFiles(v, rendered)
 	plain, changed := compat.WithoutWrites(v, compat.WithoutRestarts(v, b))
 	adapted := compat.RestoreWrites(v, adaptStacks(v, compat.AdaptBundle(v, plain)), b, changed)

@@ -67,3 +67,18 @@ func (a *acceptance) keepApproval(old, next *state.Stack, spec *manifest.Stack) 
 		next.Approved = next.Wanted.Release
 	}
 }
+
+// withMovedTags marks the images that are named after a Git tag that has moved.
+func withMovedTags(v *state.View, b *manifest.Bundle) *manifest.Bundle {
+	if src, _ := v.Sources.Get(b.Source); !src.Value.FollowsTags() {
+		return b
+	}
+	tagged := map[string][]string{}
+	for _, found := range b.Found {
+		tagged[found.Name] = found.TaggedImages
+	}
+	return compat.EditStacks(b, func(next *manifest.Stack) []manifest.Problem {
+		images.MarkMovedTags(v, next, b.Revision, tagged[next.Name])
+		return nil
+	})
+}

@@ -39,7 +39,7 @@ func ExplainEarlier(stack string, references []string) state.Reason {
 		Advise("if the tag has moved since, run `gitopsctl refresh %s`", stack)
 }
 
-// NoteEarlier returns that note for the current deployment of a stack, or the zero value.
+// NoteEarlier returns that note for the current deployment of a stack, or else the one of [noteUnmoved].
 func NoteEarlier(v *state.View, s *state.Stack) state.Reason {
 	var references []string
 	applied := lookup.Release(v, s.Applied)
@@ -50,7 +50,7 @@ func NoteEarlier(v *state.View, s *state.Stack) state.Reason {
 		}
 	}
 	if len(references) == 0 {
-		return state.Reason{}
+		return noteUnmoved(v, s)
 	}
 	slices.Sort(references)
 	return ExplainEarlier(s.Name, slices.Compact(references))

@@ -112,7 +112,7 @@ func IsSameImage(v *state.View, stack string, a, b *manifest.Container) bool {
 	if digest := builds.Of(v, stack, a).Digest; digest != "" {
 		return digest == builds.Of(v, stack, b).Digest
 	}
-	return a.Reference() == b.Reference() && reflect.DeepEqual(a.Builds, b.Builds)
+	return a.Reference() == b.Reference() && a.TagCommit == b.TagCommit && reflect.DeepEqual(a.Builds, b.Builds)
 }
 
 // ResolvesAgain reports whether the update from old to next resolves the tag of one of its containers again. A new

@@ -50,7 +50,8 @@ func DropsDigest(old, next *manifest.Container) bool {
 
 // isSameTag reports whether a container keeps its image reference in Git, and its builds. old may be nil.
 func isSameTag(old, next *manifest.Container) bool {
-	return old != nil && old.Image == next.Image && old.Platform == next.Platform && reflect.DeepEqual(old.Builds, next.Builds)
+	isSameName := old != nil && old.Image == next.Image && old.TagCommit == next.TagCommit
+	return isSameName && old.Platform == next.Platform && reflect.DeepEqual(old.Builds, next.Builds)
 }
 
 // CurrentDigest returns the digest that a service uses for the image of c, or "" if it has none.

@@ -123,7 +123,8 @@ func (r *round) hasNewImage(s *state.Site) bool {
 		return s.Good == ""
 	}
 	old, next := r.v.FindSpec(lookup.Release(r.v, stable).Services[s.Service]), r.v.FindSpec(svc.Value.Target)
-	return old != nil && next != nil && old.Main().Reference() != next.Main().Reference()
+	return old != nil && next != nil && (old.Main().Reference() != next.Main().Reference() ||
+		old.Main().TagCommit != next.Main().TagCommit)
 }
 
 // doubtClientErrors ends the alarm for the errors of clients when a site of their service recovers, because the counts

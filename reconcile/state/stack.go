@@ -54,7 +54,12 @@ type CheckWait struct {
 	Reason    Reason            `json:"reason"`
 	Since     time.Time         `json:"since"`             // wall time at which the reason got its ID
 	IsProblem bool              `json:"problem,omitempty"` // a check has failed or is overdue
+	// Tips lists the commits that were the tip of this ref during the wait, newest first. No other one may be deployed.
+	Tips []string `json:"tips,omitempty" since:"15"`
 }
+
+// FollowsTags reports whether the source follows a tag or a range of tags, instead of a branch.
+func (s Source) FollowsTags() bool { return s.Tag != "" || s.TagRange != "" }
 
 // Decision is the result of reviewing a stack in a revision.
 type Decision string

@@ -12,6 +12,8 @@ type Container struct {
 	Digest string `json:"imageDigest,omitempty" since:"13"`
 	// NextDigest overrides Digest for the next run of a one-time job. A change of it starts no run.
 	NextDigest string `json:"nextImageDigest,omitempty" since:"13"`
+	// TagCommit is the commit to which the Git tag in Image has moved. With another one, Image is a new reference.
+	TagCommit string `json:"tagCommit,omitempty" since:"15"`
 
 	// Builds produce the image. The last one yields it; the others are its additional contexts.
 	Builds []Build `json:"builds,omitempty"`

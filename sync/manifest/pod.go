@@ -15,7 +15,8 @@ func (s *Service) IsPod() bool { return s.Kind != "" }
 // IsSameJob reports whether two specs come from the same manifest of a Job. Such a job does not run again for a change
 // of what it refers to, such as a ConfigMap.
 func (s *Service) IsSameJob(other *Service) bool {
-	return s.Definition != "" && s.Definition == other.Definition
+	hasSameTag := func(a, b Container) bool { return a.TagCommit == b.TagCommit }
+	return s.Definition != "" && s.Definition == other.Definition && slices.EqualFunc(s.Containers, other.Containers, hasSameTag)
 }
 
 // HasMembers reports whether the tasks may form a quorum, so that an update must count those that are already down.

@@ -55,6 +55,9 @@ func TestCommitVariables(t *testing.T) {
 		"own in .env": {
 			map[string]string{file: web("${GITOPS_TAG}${T}", ""), "shop/.env": "GITOPS_TAG=own\nT=$GITOPS_TAG"}, "ownown", false,
 		},
+		"through gitops.yaml": {
+			map[string]string{file: web("${T}", ""), "gitops.yaml": "vars: {T: 'x-${GITOPS_TAG}'}"}, "x-v1.2", true,
+		},
 		"own in gitops.yaml": {map[string]string{file: web("$GITOPS_TAG", ""), "gitops.yaml": "vars: {GITOPS_TAG: own}"}, "own", false},
 		"Kubernetes": {map[string]string{
 			"shop/pod.yaml": pod, "gitops.yaml": "stacks: [{name: shop, format: kubernetes, files: [shop/pod.yaml], substitute: true}]",
@@ -98,5 +101,18 @@ func TestTagOfABranchIsUnset(t *testing.T) {
 	o.Tag = ""
 	if problems := rendertest.Problems(rendertest.Load(t, o)); !strings.Contains(problems, "[variable-required]") {
 		t.Errorf("the problems are %s", problems)
+	}
+}
+
+func TestImagesThatAreNamedAfterTheTag(t *testing.T) {
+	b := rendertest.Load(t, commitTree(t, map[string]string{
+		"blog/compose.yaml": "services: {db: {image: db}, web: {image: 'web:$GITOPS_TAG', env_file: $GITOPS_TAG.env}}",
+		"blog/v1.2.env":     "A=1",
+		"shop/compose.yaml": "services: {db: {image: 'db:v1.2'}, job: {image: 'job:$GITOPS_COMMIT'}, web: {image: 'web:$GITOPS_TAG'}}",
+	}))
+	for _, found := range b.Found {
+		if got := strings.Join(found.TaggedImages, " "); got != "docker.io/library/web:v1.2" {
+			t.Errorf("%s: got %q", found.Name, got)
+		}
 	}
 }

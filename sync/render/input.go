@@ -78,7 +78,9 @@ func (in *Input) DefaultName(dir string) string { return in.loader.defaultName(d
 func (in *Input) Variables(stored map[string]string) map[string]string {
 	all := map[string]string{}
 	maps.Copy(all, in.loader.commit)
-	maps.Copy(all, in.Settings.Vars())
+	for name, value := range in.Settings.Vars() {
+		all[name] = in.loader.expandCommit(value)
+	}
 	maps.Copy(all, stored)
 	maps.Copy(all, in.loader.opts.Vars)
 	return all

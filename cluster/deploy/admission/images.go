@@ -36,7 +36,7 @@ type imageInfo struct{ digest, user, failure string }
 type imageQuery struct {
 	ref, platform string
 	digest        string // empty if the tag must be looked up
-	replaces      string // the digest that runs meanwhile; a lookup from before it ran is outdated
+	replaces      string // the digest that runs meanwhile, and the commit of a moved tag; an earlier lookup is outdated
 }
 
 // target returns the reference of the image that will run.
@@ -78,7 +78,7 @@ func (rv *Reviewer) findImages(
 		}
 		query := imageQuery{ref: c.Image, platform: c.Platform, digest: choice.Digest}
 		if choice.Digest == "" {
-			query.replaces = choice.Current
+			query.replaces = choice.Current + c.TagCommit
 		}
 		info, isKnown, isFinal := rv.findImage(ctx, st.Name, query, c.PullPolicy, lookups)
 		if !isFinal && c.PullPolicy != manifest.PullNever {

@@ -127,6 +127,9 @@ func outcomes(v *state.View, s state.Stack, result api.Verdict) (list []occurren
 		case p.End == api.EndDeployed && !completesRollback:
 			n = describe(kindDeployed, api.NotifySeverityInfo, s.Name, title, o.Reason)
 			n.Message = summarizeDeployment(v, deployed, o)
+			if o.Reason.ID == catalog.ImageEarlierDigest {
+				n.Message += "\nNote: " + api.ShortCommits(o.Reason.Message) + "."
+			}
 			if i == 0 {
 				n.addShortcomings(result)
 			}
