@@ -218,6 +218,10 @@ func historyOf(v *state.View, c Caller, stack string) (StackHistory, error) {
 	case s.Applied != nil && h.Outcomes[0].Kind == "":
 		h.Outcomes[0].Reason = p.Reason
 	}
+	if src, _ := v.Sources.Get(s.Source); h.Held == nil && src.Value.Checks.Reason.ID != "" {
+		wait := src.Value.Checks
+		h.Held = &Progress{Stack: stack, Revision: wait.Revision, End: EndBlocked, Reason: wait.Reason}
+	}
 	clocks := calendarOf(v)
 	for i, o := range h.Outcomes {
 		h.Outcomes[i] = clocks.outcome(o)

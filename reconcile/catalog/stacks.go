@@ -115,7 +115,7 @@ var stackRows = map[string]Row{
 	RolloutSnapshotAwaited: {Alert: Usual, Fault: NoFault, EndedBy: ByItself, Class: ClassRollout},
 	SourceCheckFailed: {
 		Alert: Usual, Fault: FaultChange, EndedBy: ByCommit, Class: ClassCheck,
-		next: "run it again, push a fix, or run `gitopsctl sync SUBJECT --skip-checks`",
+		next: "run it again, or push a fix",
 	},
 	SourceCheckMissing: {Alert: Usual, Fault: NoFault, EndedBy: ByItself, Class: ClassCheck},
 	SourceCheckPending: {Alert: Usual, Fault: NoFault, EndedBy: ByItself, Class: ClassCheck},

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"reflect"
+	"slices"
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/control"
@@ -23,6 +24,9 @@ const (
 	checkPauseShare = 20
 )
 
+// maxTips is the number of tips that a wait remembers.
+const maxTips = 20
+
 // problemAfter says how long a wait may last before it is a problem.
 var problemAfter = map[string]time.Duration{
 	catalog.SourceCheckFailed: 0, catalog.SourceCheckMissing: 30 * time.Minute, catalog.SourceCheckUnknown: 30 * time.Minute,
@@ -31,8 +35,11 @@ var problemAfter = map[string]time.Duration{
 
 // CheckReader is an optional interface of [Sources].
 type CheckReader interface {
-	// FindPassed returns the newest revision from seen to tip that has passed its checks, and why tip has not.
-	FindPassed(ctx context.Context, src Source, seen, tip manifest.Revision) (manifest.Revision, state.Reason)
+	// FindPassed returns tip if it has passed its checks. Otherwise it returns why not, with the newest of the former
+	// tips between seen and tip that has passed, or else with seen.
+	FindPassed(
+		ctx context.Context, src Source, seen, tip manifest.Revision, formerTips []string,
+	) (manifest.Revision, state.Reason)
 }
 
 // ResolvePassed returns the newest revision of a source that has passed its checks, which may be none, and records why
@@ -45,16 +52,11 @@ func (p *Pipeline) ResolvePassed(
 		return tip, wait, err
 	}
 	if passed = tip; tip != s.Seen && tip != s.Accepted && !skipsChecks {
-		src, err := p.OpenSource(s)
-		if err == nil {
-			src.Values, err = p.cfg.Secrets.Values(p.View(), s.Name)
-		}
-		reader, canRead := p.cfg.Sources.(CheckReader)
-		if err != nil || !canRead {
-			return manifest.Revision{}, wait, cmp.Or(err, errors.ErrUnsupported)
-		}
 		var why state.Reason
-		if passed, why = reader.FindPassed(ctx, src, s.Seen, tip); why.ID != "" {
+		if passed, why, err = p.findPassed(ctx, s, tip); err != nil {
+			return manifest.Revision{}, wait, err
+		}
+		if why.ID != "" {
 			wait = nextWait(s.Checks, state.CheckWait{Revision: tip, Reason: why, Since: p.cfg.Now().UTC()})
 		}
 	}
@@ -68,12 +70,35 @@ func (p *Pipeline) ResolvePassed(
 		if passed.Commit == "" { // otherwise its admission decides
 			next.Trouble = nil
 		}
-		if reflect.DeepEqual(next, e.Value) {
+		if reflect.DeepEqual(*state.ForFormat(&next, p.View().Format), e.Value) {
 			return nil
 		}
 		_, err := p.Propose(ctx, state.Command{Actor: "leader", Items: []state.Item{{state.Put(s.Name, e.Version, next)}}})
 		return err
 	})
+}
+
+func (p *Pipeline) findPassed(
+	ctx context.Context, s state.Source, tip manifest.Revision,
+) (passed manifest.Revision, why state.Reason, _ error) {
+	src, err := p.OpenSource(s)
+	if err == nil {
+		src.Values, err = p.cfg.Secrets.Values(p.View(), s.Name)
+	}
+	reader, canRead := p.cfg.Sources.(CheckReader)
+	if err != nil || !canRead {
+		return passed, why, cmp.Or(err, errors.ErrUnsupported)
+	}
+	passed, why = reader.FindPassed(ctx, src, s.Seen, tip, tipsOf(s.Checks, tip.Ref))
+	return passed, why, nil
+}
+
+// tipsOf returns the tips that a wait has seen on a ref.
+func tipsOf(wait state.CheckWait, ref string) []string {
+	if wait.Revision.Ref != ref {
+		return nil
+	}
+	return wait.Tips
 }
 
 // nextWait continues a wait with a new result. A problem lasts through a rerun, so that a commit is reported once.
@@ -83,6 +108,9 @@ func nextWait(old, next state.CheckWait) state.CheckWait {
 	if isSameCommit && old.Reason.ID == next.Reason.ID {
 		next.Since = old.Since
 	}
+	tip := next.Revision
+	former := slices.DeleteFunc(slices.Clone(tipsOf(old, tip.Ref)), func(commit string) bool { return commit == tip.Commit })
+	next.Tips = append([]string{tip.Commit}, former[:min(len(former), maxTips-1)]...)
 	limit, canBeProblem := problemAfter[next.Reason.ID]
 	next.IsProblem = canBeProblem && (isSameCommit && old.IsProblem || !now.Before(next.Since.Add(limit)))
 	return next

@@ -1,6 +1,7 @@
 package admission
 
 import (
+	"strconv"
 	"testing"
 	"time"
 
@@ -40,5 +41,22 @@ func TestWhenAWaitForChecksIsAProblem(t *testing.T) {
 		if wait.IsProblem != step.isProblem {
 			t.Errorf("step %d: got %+v", i, wait)
 		}
+	}
+}
+
+func TestWaitRemembersTheLastTipsOfItsRef(t *testing.T) {
+	var wait state.CheckWait
+	see := func(ref, commit string) {
+		wait = nextWait(wait, state.CheckWait{Revision: manifest.Revision{Ref: ref, Commit: commit}})
+	}
+	for i := range 2 * maxTips {
+		see("main", strconv.Itoa(i))
+		see("main", strconv.Itoa(i))
+	}
+	if len(wait.Tips) != maxTips || wait.Tips[0] != "39" || wait.Tips[maxTips-1] != "20" {
+		t.Errorf("the tips are %v", wait.Tips)
+	}
+	if see("other", "a"); len(wait.Tips) != 1 {
+		t.Errorf("the tips of another branch are %v", wait.Tips)
 	}
 }

@@ -1,6 +1,7 @@
 package admission
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -19,8 +20,9 @@ const earlierTimeout = 4 * time.Minute
 
 // AncestorFinder is an optional interface of [Sources].
 type AncestorFinder interface {
-	// FindAncestors returns the commits with a prefix that are reachable from tip, which is included.
-	FindAncestors(ctx context.Context, src Source, tip, prefix string) ([]string, error)
+	// FindAncestors returns the commits that are reachable from tip, which is included, and that have a name. That is a
+	// tag, which is then their ref, or else the start of an ID.
+	FindAncestors(ctx context.Context, src Source, tip, name string) ([]manifest.Revision, error)
 }
 
 // EarlierStack is a stack of an earlier commit, rendered with the current values.
@@ -33,7 +35,7 @@ type EarlierStack struct {
 
 // RenderEarlier renders a stack at a commit, and replicates its files. The commit must precede the source's accepted
 // revision, so that an operator cannot deploy what was never merged or approved. The caller evaluates policy.
-func (rv *Reviewer) RenderEarlier(ctx context.Context, stack *state.Stack, prefix string) (*EarlierStack, error) {
+func (rv *Reviewer) RenderEarlier(ctx context.Context, stack *state.Stack, name string) (*EarlierStack, error) {
 	ctx, cancel := context.WithTimeout(ctx, earlierTimeout)
 	defer cancel()
 	source, _ := rv.View().Sources.Get(stack.Source)
@@ -41,13 +43,23 @@ func (rv *Reviewer) RenderEarlier(ctx context.Context, stack *state.Stack, prefi
 	if err != nil {
 		return nil, err
 	}
-	rev := source.Value.Accepted
-	if rev.Commit, err = rv.findEarlierCommit(ctx, src, rev, prefix); err != nil {
+	rev, err := rv.findEarlierCommit(ctx, src, source.Value.Accepted, name)
+	if err != nil {
 		return nil, err
 	}
+	for _, o := range slices.Backward(stack.History) { // its tag may have moved since
+		if o.Revision.Commit == rev.Commit && rev.Ref == "" {
+			src.DefaultTag = o.Revision.Version()
+		}
+	}
+	src.DefaultTag = cmp.Or(rev.Ref, src.DefaultTag)
 	loaded, err := rv.loadEarlier(ctx, src, manifest.Revision{Ref: rev.Commit})
 	if err != nil {
 		return nil, api.Conflictf("%v", err)
+	}
+	rev.Ref = source.Value.Accepted.Ref
+	if src.TagRange != "" {
+		rev.Ref = cmp.Or(loaded.Bundle.Revision.Ref, src.DefaultTag)
 	}
 	if err := checkEarlier(loaded, stack.Name, rev); err != nil {
 		return nil, err
@@ -72,21 +84,33 @@ func (rv *Reviewer) RenderEarlier(ctx context.Context, stack *state.Stack, prefi
 	return &EarlierStack{Revision: rev, Stack: &b.Stacks[at], Platforms: in.platforms}, nil
 }
 
-func (rv *Reviewer) findEarlierCommit(ctx context.Context, src Source, tip manifest.Revision, prefix string) (string, error) {
-	var found []string
-	if finder, ok := rv.cfg.Sources.(AncestorFinder); ok && !api.IsPreviewSource(src.Name) {
-		var err error
-		if found, err = finder.FindAncestors(ctx, src, tip.Commit, prefix); err != nil {
-			return "", api.Conflictf("%v", err)
-		}
+func (rv *Reviewer) findEarlierCommit(
+	ctx context.Context, src Source, tip manifest.Revision, name string,
+) (manifest.Revision, error) {
+	found, err := rv.findAncestor(ctx, src, tip, name)
+	if err == nil && found.Commit == "" {
+		err = api.Conflictf("source %s has no commit or tag %.64q up to its accepted revision %s", src.Name, name, tip)
 	}
-	switch len(found) {
-	case 0:
-		return "", api.Conflictf("source %s has no commit %.64q up to its accepted revision %s", src.Name, prefix, tip)
-	case 1:
+	return found, err
+}
+
+// findAncestor returns the commit with a name that tip contains, or the zero value.
+func (rv *Reviewer) findAncestor(
+	ctx context.Context, src Source, tip manifest.Revision, name string,
+) (none manifest.Revision, _ error) {
+	finder, ok := rv.cfg.Sources.(AncestorFinder)
+	if !ok || api.IsPreviewSource(src.Name) || tip.Commit == "" {
+		return none, nil
+	}
+	switch found, err := finder.FindAncestors(ctx, src, tip.Commit, name); {
+	case err != nil:
+		return none, api.Conflictf("%v", err)
+	case len(found) > 1:
+		return none, api.Conflictf("%d commits start with %q; give more digits", len(found), name)
+	case len(found) == 1:
 		return found[0], nil
 	}
-	return "", api.Conflictf("%d commits start with %q; give more digits", len(found), prefix)
+	return none, nil
 }
 
 // checkEarlier returns why a loaded commit has no usable version of a stack.

@@ -115,6 +115,7 @@ func (rv *Reviewer) loadWithService(
 	target := rev
 	if rev != source.Value.Accepted {
 		target = manifest.Revision{Ref: rev.Commit}
+		src.DefaultTag = rev.Version()
 	}
 	loaded, err := rv.load(ctx, src, target)
 	if err != nil {

@@ -62,6 +62,7 @@ func (rv *Reviewer) PlanRevision(ctx context.Context, source, ref string) (api.P
 	if err != nil {
 		return api.Preview{}, err
 	}
+	src.DefaultTag = PlannedTag(ctx, rv.cfg.Sources, src, e.Value.Accepted)
 	loaded, err := rv.load(runtime.Unreviewed(ctx), src, manifest.Revision{Ref: ref})
 	if err != nil {
 		return api.Preview{}, api.Invalidf("%v", err)

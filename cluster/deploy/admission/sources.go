@@ -31,6 +31,8 @@ type Source struct {
 	Values      *manifest.Values // set only for Load
 	// EnabledService, as STACK/SERVICE, makes Load include a service whose profile is not enabled.
 	EnabledService string
+	// DefaultTag is GITOPS_TAG for a commit that has no tag in the source's range.
+	DefaultTag string
 }
 
 // Credentials authenticate access to a source.
@@ -196,6 +198,17 @@ func (rv *Reviewer) relationToAccepted(ctx context.Context, s state.Source, rev 
 		return "", err
 	}
 	return rv.cfg.Sources.Relation(ctx, src, s.Accepted.Commit, rev.Commit)
+}
+
+// PlannedTag returns the GITOPS_TAG of a change that has no tag yet: the deployed one, or else the newest in range.
+func PlannedTag(ctx context.Context, sources Sources, src Source, deployed manifest.Revision) string {
+	if src.TagRange == "" {
+		return ""
+	}
+	if deployed.Version() == "" {
+		deployed, _ = sources.Newest(ctx, src) // without one, the plan says that the variable is unset
+	}
+	return deployed.Ref
 }
 
 func isLowerVersion(tag, other string) bool {

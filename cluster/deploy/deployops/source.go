@@ -49,6 +49,7 @@ func (c *Commands) syncSources(ctx context.Context, r feature.Request) (api.Resu
 			pacer.Resume(name)
 			pacer.Expect(name)
 		}
+		before, _ := v.Sources.Get(name)
 		rev, err := c.syncSource(ctx, name, r)
 		if err != nil {
 			failed = append(failed, err)
@@ -56,6 +57,9 @@ func (c *Commands) syncSources(ctx context.Context, r feature.Request) (api.Resu
 			res.Source, res.Revision, res.Message = name, rev, fmt.Sprintf("%s is at %s", name, rev)
 			if e, _ := c.View().Sources.Get(name); e.Value.Checks.Reason.ID != "" && !r.SkipChecks {
 				res.Message += "; " + e.Value.Checks.Reason.Message
+			}
+			if r.SkipChecks && before.Value.WaitFor != "" && rev != before.Value.Seen {
+				res.Message += "; warning: an image that its checks build may be missing"
 			}
 		}
 	}
@@ -128,7 +132,12 @@ func (c *Commands) syncOnce(ctx context.Context, name string, r feature.Request)
 	if rev != e.Value.Seen { // the watcher must see this commit in case the branch moves back
 		c.Sources.Trigger(name)
 	}
-	if r.Reason == api.RetriedSync && wait.Reason.ID != "" { // the caller must not take rev for the tip
+	if r.Revision != "" {
+		if wait.Reason, err = c.Pipeline(r.Leader).WaitOf(ctx, e.Value, r.Revision, rev, wait); err != nil {
+			return rev, err
+		}
+	}
+	if isAwaited := r.Reason == api.RetriedSync || r.Revision != ""; isAwaited && wait.Reason.ID != "" { // rev is too old
 		failure := api.Invalidf("source %s: %s", name, wait.Reason.Message)
 		failure.Reason = wait.Reason.ID
 		return rev, failure
@@ -158,7 +167,7 @@ func (c *Commands) approveRevision(ctx context.Context, r feature.Request) (api.
 		if st, _ := v.Stacks.Get(cmp.Or(r.Stack, r.Source)); st.Value.Waits != nil {
 			return c.approveStack(ctx, r, st)
 		} else if item := operate.ApproveImageData(v, &st.Value); len(item) > 0 &&
-			strings.HasPrefix(st.Value.Applied.Revision.Commit, r.Revision) {
+			st.Value.Applied.Revision.HasName(r.Revision) {
 			r.Stack = st.Value.Name
 			return r.Commit(ctx, "approved the start of "+r.Stack+" without the data of its old image", item...)
 		}
@@ -172,7 +181,7 @@ func (c *Commands) approveRevision(ctx context.Context, r feature.Request) (api.
 		return api.Result{}, api.Deniedf(catalog.SourceUnsigned,
 			"a commit with a missing or unknown signature cannot be approved; sign it, "+
 				"or allow its signer with `gitopsctl source set NAME --signers-file FILE`")
-	case r.Revision != "" && !strings.HasPrefix(e.Value.Seen.Commit, r.Revision):
+	case !e.Value.Seen.HasName(r.Revision):
 		return api.Result{}, api.Conflictf(
 			"the pending revision is %s, not %s; review its plan and approve that revision", e.Value.Seen, r.Revision)
 	}
@@ -204,9 +213,9 @@ func (c *Commands) approveHolds(
 	ctx context.Context, r feature.Request, src state.Source, held []state.Entry[state.Stack],
 ) (api.Result, error) {
 	selected := slices.DeleteFunc(slices.Clone(held), func(e state.Entry[state.Stack]) bool {
-		return !strings.HasPrefix(e.Value.Wanted.Revision.Commit, r.Revision)
+		return !e.Value.Wanted.Revision.HasName(r.Revision)
 	})
-	if len(selected) == 0 && strings.HasPrefix(src.Accepted.Commit, r.Revision) {
+	if len(selected) == 0 && src.Accepted.HasName(r.Revision) {
 		selected = held
 	}
 	if len(selected) == 0 {
@@ -232,7 +241,7 @@ func (c *Commands) approveHolds(
 // approveStack releases a stack that waits for approval or a sync window.
 func (c *Commands) approveStack(ctx context.Context, r feature.Request, e state.Entry[state.Stack]) (api.Result, error) {
 	next, rev := e.Value, e.Value.Wanted.Revision
-	if !strings.HasPrefix(rev.Commit, r.Revision) {
+	if !rev.HasName(r.Revision) {
 		return api.Result{}, api.Conflictf(
 			"the pending revision of %s is %s, not %s; review its plan and approve that revision", next.Name, rev,
 			r.Revision)

@@ -49,12 +49,18 @@ type comparison struct {
 	open    filediff.Opener
 	planner api.Planner
 	age     func() time.Duration  // since the last contact with the leader
-	plans   map[string]sourcePlan // by source
+	plans   map[string]sourcePlan // by source and commit
 }
 
 type sourcePlan struct {
 	api.Preview
 	err error
+}
+
+func (p sourcePlan) mayChange(stack string) bool {
+	return p.err != nil || slices.ContainsFunc(p.Steps, func(s plan.Step) bool {
+		return s.Stack == stack || s.Reason.ID == catalog.SourceUnsigned
+	})
 }
 
 // compareStack returns nothing only if the stack runs what Git asks for.
@@ -72,7 +78,28 @@ func (c *comparison) compareStack(ctx context.Context, name string) (out []api.D
 	if st.Sync != status.Synced {
 		out = append(out, c.compareVersions(ctx, &st)...)
 	}
-	return slices.Concat(out, c.findKept(&st, out), c.findStopped(&st), c.findUnchecked(&st))
+	return slices.Concat(out, c.findAwaited(ctx, &st), c.findKept(&st, out), c.findStopped(&st), c.findUnchecked(&st))
+}
+
+// findAwaited returns what a commit that waits for its checks would change in a stack.
+func (c *comparison) findAwaited(ctx context.Context, st *status.StackStatus) []api.Difference {
+	src, _ := c.v.Sources.Get(st.Source)
+	wait := src.Value.Checks
+	if wait.Reason.ID == "" {
+		return nil
+	}
+	p := c.planOf(ctx, st.Source, wait.Revision)
+	if p.err != nil {
+		wait.Reason.Message += "; cannot compare with Git: " + p.err.Error()
+	}
+	out := c.fromPlan(p.Steps, st.Name)
+	if len(out) == 0 && p.mayChange(st.Name) {
+		out = append(out, difference(st.Name, "", manifest.Revision{}, []state.Drift{}))
+	}
+	for i := range out {
+		out[i].Git, out[i].Reason, out[i].Compose = wait.Revision, wait.Reason, api.RunsCompose(c.v, st.Name)
+	}
+	return out
 }
 
 // findKept returns the stack or the services that have left Git and stay because pruning is off, unless they are listed.
@@ -172,14 +199,12 @@ func (c *comparison) compareVersions(ctx context.Context, st *status.StackStatus
 	case st.Sync == status.Failed || stack.Wanted.Decision == state.DecisionBlocked && !stack.Wanted.IsHeld():
 		isRunning = false // there is no release to compare with
 	case len(src.Value.Waiting) > 0, stack.Wanted.IsHeld(), wanted == nil && !stack.Removing && !stack.Wanted.Removal():
-		p := c.planOf(ctx, src.Value)
+		p := c.planOf(ctx, stack.Source, git)
 		out = c.fromPlan(p.Steps, name)
 		if p.err != nil {
 			why.Message += "; cannot compare with Git: " + p.err.Error()
 		}
-		isRunning = isRunning && p.err == nil && !slices.ContainsFunc(p.Steps, func(s plan.Step) bool {
-			return s.Stack == name || s.Reason.ID == catalog.SourceUnsigned
-		})
+		isRunning = isRunning && !p.mayChange(name)
 	case stack.Removing || wanted == nil:
 		out = c.compareRelease(stack, state.Release{})
 	default:
@@ -257,9 +282,9 @@ func (c *comparison) compareService(stack, name, wanted string) (out []api.Diffe
 	return out
 }
 
-// planOf plans a source's newest revision. The cluster does not store the releases that it may not apply yet.
-func (c *comparison) planOf(ctx context.Context, src state.Source) sourcePlan {
-	p, known := c.plans[src.Name]
+// planOf plans a revision of a source. The cluster does not store the releases that it may not apply yet.
+func (c *comparison) planOf(ctx context.Context, source string, rev manifest.Revision) sourcePlan {
+	p, known := c.plans[source+rev.Commit]
 	if !known {
 		ctx, cancel := context.WithTimeout(ctx, planTimeout)
 		defer cancel()
@@ -271,10 +296,10 @@ func (c *comparison) planOf(ctx context.Context, src state.Source) sourcePlan {
 			}
 			cancel()
 		}()
-		if p.Preview, p.err = c.planner.PlanRevision(ctx, src.Name, src.Seen.Commit); p.err != nil && c.age() >= peer.StallTimeout {
+		if p.Preview, p.err = c.planner.PlanRevision(ctx, source, rev.Commit); p.err != nil && c.age() >= peer.StallTimeout {
 			p.err = errNoLeader
 		}
-		c.plans[src.Name] = p
+		c.plans[source+rev.Commit] = p
 	}
 	return p
 }

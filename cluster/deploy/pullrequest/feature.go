@@ -37,6 +37,8 @@ type Repositories interface {
 	TakeTrigger(source string) bool
 	// IsReady reports whether this node has loaded the source, which the other methods need.
 	IsReady(source string) bool
+	// DefaultBranch returns the tip of the repository's default branch.
+	DefaultBranch(ctx context.Context, source string) (manifest.Revision, error)
 	// Merge renders head merged into base and names the stacks that differ from base. An empty base
 	// is the parent of head. An error that only a new commit can fix is a [CommitError].
 	Merge(ctx context.Context, source, base, head string, values *manifest.Values) (*manifest.Bundle, []string, error)
@@ -70,6 +72,7 @@ type sourceStatus struct {
 	Repository string    `json:"repository"`
 	Since      time.Time `json:"since"` // earlier merges are not reported
 	Error      string    `json:"error,omitempty"`
+	IsNote     bool      `json:"note,omitempty"` // the source follows tags, and its token need not be able to write
 }
 
 const (
@@ -121,7 +124,11 @@ func notices(v *state.View) (out []api.Notice) {
 	for source, e := range statuses.All(v) {
 		if e.Value.Error != "" {
 			message := "failed to review the pull requests of source " + source + ": " + e.Value.Error
-			out = append(out, api.Notice{Reason: state.Reason{ID: catalog.ForgeFailed, Message: message}})
+			notice := api.Notice{Reason: state.Reason{ID: catalog.ForgeFailed, Message: message}}
+			if e.Value.IsNote {
+				notice.Severity = api.SeverityInfo
+			}
+			out = append(out, notice)
 		}
 	}
 	return out
@@ -194,7 +201,7 @@ func settingsHash(v *state.View, name string) string {
 	e, _ := v.Sources.Get(name)
 	secret, _ := v.Secrets.Get(e.Value.Auth)
 	s := e.Value
-	return manifest.Hash([]any{s.URL, s.Branch, s.Path, s.Interval, s.PlainHTTP, secret.Value.Sealed})
+	return manifest.Hash([]any{s.URL, s.Branch, s.FollowsTags(), s.Path, s.Interval, s.PlainHTTP, secret.Value.Sealed})
 }
 
 func (m *manager) update(ctx context.Context, v *state.View) error {

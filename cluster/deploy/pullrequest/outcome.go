@@ -193,7 +193,9 @@ func (r *reviewer) mergeResults(ctx context.Context, v *state.View, p *pull) (re
 	e, _ := v.Sources.Get(r.source)
 	src := e.Value
 	if p.Accepted == "" {
-		if isSeen, err := r.containsMerge(ctx, p, src.Seen.Commit); !isSeen {
+		if isSeen, err := r.containsMerge(ctx, p, src.Seen.Commit); !isSeen && r.followsTags {
+			return []result{{check: forge.Success, label: "Not released yet", why: "The first tag that has this merge deploys it."}}, err
+		} else if !isSeen {
 			return []result{resultOf(api.Progress{})}, err
 		}
 		if isAccepted, err := r.containsMerge(ctx, p, src.Accepted.Commit); !isAccepted {

@@ -76,8 +76,7 @@ func (r *reviewer) updatePlan(ctx context.Context, v *state.View, p *pull) error
 	if hasSameInputs && (p.expires.IsZero() || time.Now().Before(p.expires)) {
 		return nil
 	}
-	src, _ := v.Sources.Get(r.source)
-	base := src.Value.Seen.Commit
+	base := r.base(v).Commit
 	plan, stacks, err := r.planMerge(ctx, v, base, p)
 	if checker, ok := r.repos.(SignatureChecker); ok && err == nil {
 		var problems []manifest.Problem
@@ -96,7 +95,7 @@ func (r *reviewer) updatePlan(ctx context.Context, v *state.View, p *pull) error
 		return err
 	}
 	// The dry runs read the live state, which may contain this merge by now. The next pass plans on the new base.
-	if live, _ := r.leader.View().Sources.Get(r.source); p.planned == p.Head && live.Value.Seen.Commit != base {
+	if p.planned == p.Head && r.base(r.leader.View()).Commit != base {
 		return nil
 	}
 	defer func() { p.planKey = r.inputsOf(v, p.dependsOn) }() // for the stacks of the new plan

@@ -16,6 +16,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
 	"github.com/gitopsd/gitopsd/cluster/deploy/forge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 	"github.com/gitopsd/gitopsd/sync/plain/ctxtime"
 )
 
@@ -46,13 +47,16 @@ type reviewer struct {
 	interval time.Duration
 	previews api.PreviewSpec
 	client   forge.Client
+	// followsTags makes the default branch the base of pull requests. Their merges are deployed by a later tag.
+	followsTags bool
 
-	self       string
-	pulls      map[int]*pull // open, or merged without a final outcome
-	closedAt   string        // the base commit when closed pull requests were last listed
-	listClosed bool          // list them once more, because a forge marks a merge after pushing it
-	polls      int
-	downSince  time.Time // of the forge
+	defaultBranch manifest.Revision // as of the last poll; only with followsTags
+	self          string
+	pulls         map[int]*pull // open, or merged without a final outcome
+	closedAt      string        // the base commit when closed pull requests were last listed
+	listClosed    bool          // list them once more, because a forge marks a merge after pushing it
+	polls         int
+	downSince     time.Time // of the forge
 
 	round         round
 	isInterrupted bool // the round continues after the next poll
@@ -85,7 +89,10 @@ func (p *pull) name() string { return api.PreviewSource(p.Source, p.Number) }
 func (m *manager) newReviewer(src admission.Source, client forge.Client) *reviewer {
 	r := &reviewer{
 		manager: m, source: src.Name, client: client, pulls: map[int]*pull{},
-		interval: cmp.Or(src.Interval.Std(), defaultInterval), previews: forge.Settings(src).Previews,
+		interval: cmp.Or(src.Interval.Std(), defaultInterval), followsTags: src.FollowsTags(),
+	}
+	if !r.followsTags {
+		r.previews = forge.Settings(src).Previews
 	}
 	for _, e := range records.Below(m.leader.View(), src.Name+"#") {
 		if !e.Value.Final {
@@ -100,13 +107,22 @@ func (r *reviewer) run(ctx context.Context) {
 		v := r.leader.View()
 		src, _ := v.Sources.Get(r.source)
 		err := r.expirePreviews(ctx)
-		isReady := src.Value.Seen.Commit != "" && r.repos.IsReady(r.source)
+		isReady := (src.Value.Seen.Commit != "" || r.followsTags) && r.repos.IsReady(r.source)
 		if isReady {
 			err = cmp.Or(err, r.poll(ctx, v, isWoken))
 			r.recordError(ctx, err)
 		}
 		isWoken = r.wait(ctx, v, isReady && err == nil)
 	}
+}
+
+// base returns the tip of the branch whose pull requests are reviewed.
+func (r *reviewer) base(v *state.View) manifest.Revision {
+	if r.followsTags {
+		return r.defaultBranch
+	}
+	src, _ := v.Sources.Get(r.source)
+	return src.Value.Seen
 }
 
 // baseKey identifies the cluster state whose change may renew plans.
@@ -118,7 +134,7 @@ func (r *reviewer) baseKey(v *state.View) string {
 func (r *reviewer) inputsOf(v *state.View, dependsOn func(stack string) bool) string {
 	src, _ := v.Sources.Get(r.source)
 	var key strings.Builder
-	fmt.Fprint(&key, src.Value.Seen.Commit, src.Value.Accepted.Commit, admission.PolicyVersion(v),
+	fmt.Fprint(&key, r.base(v).Commit, src.Value.Seen, src.Value.Accepted, admission.PolicyVersion(v),
 		vault.ValuesVersion(v, r.source))
 	for name, e := range v.Stacks.All() {
 		if s := &e.Value; s.Source == r.source {
@@ -190,6 +206,7 @@ func (r *reviewer) recordError(ctx context.Context, cause error) {
 		return
 	}
 	e.Value.Error = message
+	e.Value.IsNote = r.followsTags && forge.HasStatus(cause, http.StatusForbidden, http.StatusNotFound)
 	if cause != nil {
 		r.host.Logger.Warn("failed to review pull requests", "source", r.source, "err", cause)
 	}
@@ -204,13 +221,19 @@ func (r *reviewer) poll(ctx context.Context, v *state.View, isWoken bool) error 
 		}
 		r.self = self
 	}
-	src, _ := v.Sources.Get(r.source)
-	current, err := r.list(ctx, src.Value.Seen.Commit)
+	if r.followsTags {
+		tip, err := r.repos.DefaultBranch(ctx, r.source)
+		if err != nil {
+			return nil //nolint:nilerr // the source reports that it cannot be fetched
+		}
+		r.defaultBranch = tip
+	}
+	current, err := r.list(ctx, r.base(v).Commit)
 	if err != nil {
 		return err
 	}
 	for number, remote := range current {
-		if remote.Base != src.Value.Seen.Ref {
+		if remote.Base != r.base(v).Ref {
 			remote.State = forge.Closed
 		}
 		if r.pulls[number] == nil && remote.State != forge.Closed {

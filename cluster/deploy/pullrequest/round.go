@@ -1,6 +1,7 @@
 package pullrequest
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -88,7 +89,8 @@ func (r *reviewer) planMerge(ctx context.Context, v *state.View, base string, p 
 	// Any other difference may be due to the age of the shared plan, or to the commit that it quotes.
 	isShared := r.round.base != nil && slices.Equal(affectedStacks(*r.round.base, plan, changed), changed)
 	if !isShared {
-		basePlan, err := r.planBase(ctx, v, base, merged.Revision)
+		src, _ := v.Sources.Get(r.source) // the plan for a tag includes what was merged since
+		basePlan, err := r.planBase(ctx, v, cmp.Or(src.Value.Seen.Commit, base), merged.Revision)
 		if err != nil {
 			return api.Preview{}, nil, err
 		}

@@ -14,14 +14,13 @@ import (
 )
 
 const (
-	maxWaitFor      = 2 << 10 // bytes of the names of all checks
-	maxOlderCommits = 20      // before a waiting tip, whose checks are read too
-	olderTimeout    = time.Minute
+	maxWaitFor   = 2 << 10 // bytes of the names of all checks
+	olderTimeout = time.Minute
 )
 
-// FindPassed returns the newest revision from seen to tip that is known to have passed its checks, and why tip has not.
+// FindPassed implements [admission.CheckReader].
 func (s *Sources) FindPassed(
-	ctx context.Context, src admission.Source, seen, tip manifest.Revision,
+	ctx context.Context, src admission.Source, seen, tip manifest.Revision, formerTips []string,
 ) (manifest.Revision, state.Reason) {
 	why := s.readChecks(ctx, src, tip)
 	switch {
@@ -29,14 +28,15 @@ func (s *Sources) FindPassed(
 		return tip, why
 	case seen.Ref != tip.Ref && src.TagRange == "": // it was seen with other settings
 		return manifest.Revision{}, why
-	case why.ID == catalog.SourceCheckUnknown, src.Tag+src.TagRange != "":
+	case why.ID == catalog.SourceCheckUnknown, src.FollowsTags(), len(formerTips) == 0:
 		return seen, why
 	}
 	ctx, cancel := context.WithTimeout(ctx, olderTimeout)
 	defer cancel()
 	older, _ := s.store.Between(ctx, spec(src), seen.Commit, tip.Commit) // the next poll tries again
-	for _, commit := range older[:min(len(older), maxOlderCommits)] {
-		if rev := (manifest.Revision{Ref: tip.Ref, Commit: commit}); s.readChecks(ctx, src, rev).ID == "" {
+	for _, commit := range older {
+		rev := manifest.Revision{Ref: tip.Ref, Commit: commit}
+		if slices.Contains(formerTips, commit) && s.readChecks(ctx, src, rev).ID == "" {
 			return rev, why
 		}
 	}
@@ -49,7 +49,7 @@ func (s *Sources) readChecks(ctx context.Context, src admission.Source, rev mani
 	if err != nil {
 		return state.Reason{ID: catalog.SourceCheckUnknown, Message: err.Error()}
 	}
-	why := forge.ReadChecks(ctx, client, rev.Commit, strings.Split(src.WaitFor, "\n"))
+	why := forge.ReadChecks(ctx, client, rev, strings.Split(src.WaitFor, "\n"))
 	if why.ID == catalog.SourceCheckSkipped {
 		loaded, err := s.Load(ctx, src, manifest.Revision{Ref: rev.Commit})
 		if err == nil && !slices.ContainsFunc(loaded.Bundle.Found, func(f manifest.FoundStack) bool { return f.UsesCommit }) {

@@ -27,13 +27,22 @@ type ciTest struct {
 	results  sync.Map     // by commit
 	failure  atomic.Int32 // the status code of all requests for checks, if set
 	requests atomic.Int32
+
+	isReadOnly atomic.Bool // the token cannot write
 }
 
 func newCITest(t *testing.T, line string) *ciTest {
 	c := &ciTest{forgeTest: newForgeTest(t, api.ForgeSpec{Kind: "github"}, idleStack("shop", line))}
 	upstream, _ := url.Parse(strings.TrimSuffix(c.source.URL, "/o/r.git"))
 	mux := http.NewServeMux()
-	mux.Handle("/", httputil.NewSingleHostReverseProxy(upstream))
+	proxy := httputil.NewSingleHostReverseProxy(upstream)
+	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
+		if c.isReadOnly.Load() && r.Method != http.MethodGet {
+			w.WriteHeader(http.StatusForbidden)
+			return
+		}
+		proxy.ServeHTTP(w, r)
+	})
 	mux.HandleFunc("GET /api/v3/repos/o/r/commits/{sha}/{kind}", func(w http.ResponseWriter, r *http.Request) {
 		c.requests.Add(1)
 		switch result, ok := c.results.Load(r.PathValue("sha")); {
@@ -143,14 +152,27 @@ func TestCommitWaitsForItsCheck(t *testing.T) {
 func TestNewestPassedCommitOfTheBranchIsDeployed(t *testing.T) {
 	c := newCITest(t, usesCommit)
 	first := c.repo.Tip("main")
-	c.pushWith("success")
-	passed := c.pushWith("success")
-	c.pushWith("failure")
-	dropped := c.pushWith("pending")
+	pushTip := func() string {
+		defer c.expectSync(catalog.SourceCheckPending, first)
+		return c.pushWith("pending")
+	}
+	older, passed, failed := pushTip(), pushTip(), pushTip()
+
+	// A fast-forward brings a commit that has passed on its branch, but was never the tip.
+	c.repo.Set("refs/heads/topic", failed)
+	draft := c.repo.Apply(repo.Change{Branch: "topic", Files: repo.Files{"README": "draft"}})
+	dropped := c.repo.Apply(repo.Change{Branch: "topic", Files: repo.Files{"README": "reviewed"}})
+	c.results.Store(dropped, "pending")
+	c.repo.Set("refs/heads/main", dropped)
+	c.results.Store(failed, "failure")
+	c.results.Store(passed, "success")
+	c.expectSync(catalog.SourceCheckPending, passed)
+	c.results.Store(older, "success")
+	c.results.Store(draft, "success")
 	c.expectSync(catalog.SourceCheckPending, passed)
 	c.expectConcern(api.SeverityInfo)
 
-	c.repo.Rewind("main", 1)
+	c.repo.Rewind("main", 2)
 	c.repo.Commit("instead", repo.Files{"README": "instead"})
 	c.expectSync(catalog.SourceCheckMissing, passed)
 	c.results.Store(dropped, "success")
@@ -185,7 +207,10 @@ func TestSkipChecksReleasesOneCommit(t *testing.T) {
 	first := c.repo.Tip("main")
 	failed := c.pushWith("failure")
 	c.expectSync(catalog.SourceCheckFailed, first)
-	c.operate(api.Operation{Kind: api.OpSync, Source: "apps", SkipChecks: true, Actor: "ada"})
+	res, err := c.try(api.Operation{Kind: api.OpSync, SkipChecks: true, Actor: "ada"})
+	if err != nil || !strings.Contains(res.Message, "may be missing") {
+		t.Errorf("--skip-checks: %+v, %v", res, err)
+	}
 	c.expectSync("", failed)
 	var audited []string
 	for _, e := range c.node.View().Events.All() {
@@ -263,6 +288,7 @@ func TestFirstCommitWaitsForItsCheck(t *testing.T) {
 func TestOwnCommitWaitsForItsCheck(t *testing.T) {
 	c := newCITest(t, "")
 	rule := c.repo.Commit("rule", repo.Files{"gitops.yaml": "imageUpdates: [{stack: shop, service: web, semver: '2', mode: commit}]"})
+	c.expectSync(catalog.SourceCheckMissing, c.stored().Accepted.Commit)
 	waiting := c.pushWith("pending")
 	c.results.Store(rule, "success")
 	c.expectSync(catalog.SourceCheckPending, rule)

@@ -2,6 +2,8 @@ package sources
 
 import (
 	"context"
+	"errors"
+	"strings"
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
@@ -9,6 +11,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/git"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 	"github.com/gitopsd/gitopsd/sync/plain/ctxtime"
 )
 
@@ -63,7 +66,29 @@ func (s *Sources) awaitSummary(ctx context.Context, source state.Source, commit 
 	}
 }
 
-// FindAncestors returns the commits with a prefix that are reachable from tip.
-func (s *Sources) FindAncestors(ctx context.Context, src admission.Source, tip, prefix string) ([]string, error) {
-	return s.store.FindAncestors(ctx, spec(src), tip, prefix)
+// FindAncestors implements [admission.AncestorFinder].
+func (s *Sources) FindAncestors(
+	ctx context.Context, src admission.Source, tip, name string,
+) (found []manifest.Revision, _ error) {
+	tagName, prefix, hasBoth := strings.Cut(name, "@") // as in tables
+	if hasBoth = hasBoth && commitPrefix.MatchString(prefix); !hasBoth {
+		tagName, prefix = name, name
+	}
+	wanted := git.Tip{Commit: prefix}
+	if !fullCommit.MatchString(name) {
+		switch tag, err := s.store.Resolve(ctx, withRef(spec(src), "", tagName)); {
+		case err == nil && (!hasBoth || strings.HasPrefix(tag.Commit, prefix)):
+			wanted = tag
+		case err != nil && !errors.Is(err, git.RefNotFound) && !commitPrefix.MatchString(prefix):
+			return nil, err
+		}
+	}
+	if !commitPrefix.MatchString(wanted.Commit) {
+		return nil, nil
+	}
+	commits, err := s.store.FindAncestors(ctx, spec(src), tip, wanted.Commit)
+	for _, commit := range commits {
+		found = append(found, manifest.Revision{Ref: wanted.Ref, Commit: commit})
+	}
+	return found, err
 }

@@ -28,7 +28,7 @@ var (
 	previewDomain = sync.OnceValue(func() *regexp.Regexp {
 		return regexp.MustCompile(`^([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\.){0,8}[a-z][a-z0-9-]{0,62}$`)
 	})
-	invalidCheck = regexp.MustCompile(`(?m)^(gitopsd/|$)`) // the agent's own passes only after the deployment
+	invalidCheck = regexp.MustCompile(`(?m)^(` + forge.StatusPrefix + `|$)`) // the agent's own passes only after the deployment
 )
 
 // forgeClients holds the latest client of each source, so that its token and rate limit outlive one operation.
@@ -92,8 +92,6 @@ func checkForge(src admission.Source) error {
 		return errors.New("invalid --wait-for; name checks of your CI in up to 2 KiB, and none that begins with gitopsd/")
 	case settings == api.ForgeSpec{Author: settings.Author, SigningKey: settings.SigningKey}:
 		return nil
-	case src.Tag+src.TagRange != "" && src.WaitFor == "":
-		return errors.New("--forge needs a source that follows a branch, or --wait-for; remove --forge or the tag")
 	case src.Policy && previews != api.PreviewSpec{}:
 		return errors.New("a policy source has no previews; remove --previews")
 	case previews != api.PreviewSpec{} && (previews.Max < 1 || previews.Max > maxPreviews):
@@ -141,6 +139,9 @@ func testForge(ctx context.Context, src admission.Source, rules manifest.Automat
 	self, err := client.Self(ctx)
 	if !forge.IsOutage(err) {
 		err = errors.Join(err, client.CheckAccess(ctx))
+	}
+	if src.FollowsTags() && err != nil && !forge.IsOutage(err) { // it deploys without writing
+		return "note: pull requests get no plan: " + strings.ReplaceAll(err.Error(), "\n", "; "), nil
 	}
 	detail := self + " can comment and set commit statuses"
 	if checker, ok := client.(forge.PushChecker); ok && err == nil && strings.HasPrefix(src.URL, "http") {

@@ -2,6 +2,7 @@ package sources
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -30,9 +31,10 @@ func (s *Sources) Load(ctx context.Context, src admission.Source, rev manifest.R
 	s.loading.RLock()
 	defer s.loading.RUnlock()
 	sp, tip, tree := spec(src), s.tipOf(src.Name, rev), src.Name
+	isTag := src.FollowsTags()
 	if rev.Commit == "" {
 		var err error
-		if tip, err = s.find(ctx, sp, rev.Ref); err != nil {
+		if tip, isTag, err = s.find(ctx, sp, rev.Ref); err != nil {
 			return nil, err
 		}
 		if sp.Tag != "" && rev.Ref != "" && tip.Ref != "" {
@@ -40,7 +42,7 @@ func (s *Sources) Load(ctx context.Context, src admission.Source, rev manifest.R
 		}
 		tree = previewTree(src.Name)
 	}
-	if src.TagRange != "" {
+	if src.TagRange != "" && isTag {
 		src.Tag = tip.Ref
 	}
 	var loaded *admission.Loaded
@@ -82,13 +84,17 @@ func (s *Sources) render(ctx context.Context, src admission.Source, co *git.Chec
 	if src.EnabledService == "" {
 		cache = s.cache(src.Name)
 	}
+	tag := src.Tag
+	if src.TagRange != "" {
+		tag = cmp.Or(tag, src.DefaultTag)
+	}
 	b, err := render.Load(ctx, render.Options{
 		Readers:     formats.Readers,
 		Root:        co.Dir,
 		Path:        src.Path,
 		Source:      src.Name,
 		Revision:    manifest.Revision{Ref: co.Ref, Commit: co.Commit},
-		Tag:         strings.TrimPrefix(src.Tag, "refs/tags/"),
+		Tag:         strings.TrimPrefix(tag, "refs/tags/"),
 		URLs:        []string{src.URL},
 		Branch:      src.Branch,
 		Cluster:     s.config.Cluster,
@@ -162,32 +168,40 @@ func loadPolicy(src admission.Source, co *git.Checkout) *admission.Loaded {
 	return &admission.Loaded{Bundle: b}
 }
 
-var fullCommit = regexp.MustCompile(`^[0-9a-f]{40}$`)
+var (
+	fullCommit   = regexp.MustCompile(`^[0-9a-f]{40}$`)
+	commitPrefix = regexp.MustCompile(`^[0-9a-f]{1,40}$`)
+)
+
+// withRef returns a spec that follows a branch or a tag, or without either the default branch.
+func withRef(sp git.Spec, branch, tag string) git.Spec {
+	sp.Branch = branch
+	sp.Tag = tag
+	sp.TagRange = ""
+	return sp
+}
 
 // find resolves a branch, a tag, a full ref such as refs/pull/7/head, or a commit ID; "" is the followed ref.
-func (s *Sources) find(ctx context.Context, sp git.Spec, ref string) (git.Tip, error) {
+func (s *Sources) find(ctx context.Context, sp git.Spec, ref string) (tip git.Tip, isTag bool, err error) {
 	switch {
 	case ref == "":
-		return s.store.Resolve(ctx, sp)
+		tip, err = s.store.Resolve(ctx, sp)
+		return tip, sp.Tag+sp.TagRange != "", err
 	case fullCommit.MatchString(ref):
 		if sp.TagsOf = ref; sp.TagRange != "" { // its tag has its signature and GITOPS_TAG
-			if tip, err := s.store.Resolve(ctx, sp); !errors.Is(err, git.RefNotFound) {
-				return tip, err
+			if tip, err = s.store.Resolve(ctx, sp); !errors.Is(err, git.RefNotFound) {
+				return tip, true, err
 			}
 		}
-		return git.Tip{Commit: ref}, nil
+		return git.Tip{Commit: ref}, false, nil
 	}
-	sp.TagRange = ""
-	branch, tag := sp, sp
-	branch.Branch, branch.Tag = ref, ""
-	tag.Branch, tag.Tag = "", ref
-	tip, err := s.store.Resolve(ctx, branch)
+	tip, err = s.store.Resolve(ctx, withRef(sp, ref, ""))
 	if errors.Is(err, git.RefNotFound) && !strings.HasPrefix(ref, "refs/") {
-		if t, terr := s.store.Resolve(ctx, tag); terr == nil {
-			return t, nil
+		if t, terr := s.store.Resolve(ctx, withRef(sp, "", ref)); terr == nil {
+			return t, true, nil
 		}
 	}
-	return tip, err
+	return tip, strings.HasPrefix(ref, "refs/tags/"), err
 }
 
 // unsigned says whether a commit was refused for its signature.

@@ -21,7 +21,7 @@ const mergeWarningTimeout = 10 * time.Second
 
 // predictMerge returns the problems of the commit that the forge would create. If isFastForward, it creates none.
 func predictMerge(ctx context.Context, src admission.Source) (problems []manifest.Problem, isFastForward bool, err error) {
-	if src.Verify == "" || forge.Settings(src).Kind == "" {
+	if src.Verify == "" || forge.Settings(src).Kind == "" || src.FollowsTags() { // a signature of the tag counts too
 		return nil, false, nil
 	}
 	client, err := forgeClient(src)

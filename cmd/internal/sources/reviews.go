@@ -75,11 +75,11 @@ func (r *Reviews) IsReady(source string) bool {
 	e, _ := r.view().Sources.Get(source)
 	// Another branch would close the pull requests, and so delete their previews.
 	isHeld := e.Value.Omitted.Flags(e.Value.Seen.Ref) != ""
-	return latest.commit != "" && hasSameContent(&latest.Source.Source, &e.Value) && !isHeld
+	return latest.Name != "" && hasSameContent(&latest.Source.Source, &e.Value) && !isHeld
 }
 
 func hasSameContent(a, b *state.Source) bool {
-	return a.Branch == b.Branch && a.Path == b.Path && a.Verify == b.Verify
+	return a.Branch == b.Branch && a.Tag == b.Tag && a.TagRange == b.TagRange && a.Path == b.Path && a.Verify == b.Verify
 }
 
 func (r *Reviews) storesDir() string { return filepath.Join(r.config.Dir, "reviews") }
@@ -173,8 +173,16 @@ func (r *Reviews) TakeTrigger(source string) bool {
 	return r.triggered[source]
 }
 
-// Follow leaves out preview sources, whose commit the reviewer chooses.
+// Follow leaves out preview sources, whose commit the reviewer chooses. A source that follows tags can review pull
+// requests before its first tag has passed its checks.
 func (r *Reviews) Follow(list []admission.Source) error {
+	r.stateMu.Lock()
+	for _, src := range list {
+		if src.FollowsTags() && r.latest[src.Name].commit == "" {
+			r.latest[src.Name] = loadedSource{Source: src}
+		}
+	}
+	r.stateMu.Unlock()
 	isPreview := func(s admission.Source) bool { return api.IsPreviewSource(s.Name) }
 	return r.Sources.Follow(slices.DeleteFunc(slices.Clone(list), isPreview))
 }
@@ -257,6 +265,12 @@ func (s *Sources) renderMerge(ctx context.Context, src admission.Source, base, h
 	return loaded, err
 }
 
+// DefaultBranch implements [pullrequest.Repositories].
+func (r *Reviews) DefaultBranch(ctx context.Context, source string) (manifest.Revision, error) {
+	tip, err := r.store.Resolve(ctx, withRef(spec(r.latestOf(source).Source), "", ""))
+	return revision(tip), err
+}
+
 // Merge implements [pullrequest.Repositories].
 func (r *Reviews) Merge(
 	ctx context.Context, source, base, head string, values *manifest.Values,
@@ -268,6 +282,8 @@ func (r *Reviews) Merge(
 	if err != nil {
 		return nil, nil, err
 	}
+	stored, _ := r.view().Sources.Get(source)
+	src.DefaultTag = admission.PlannedTag(ctx, s, src, stored.Value.Accepted)
 	src.Values = values
 	src.Verify = "" // nothing runs, and it is the merge that must be signed
 	before, err := s.renderMerge(ctx, src, base, base)
@@ -286,13 +302,18 @@ func (r *Reviews) Merge(
 	if after.Incomplete && !before.Incomplete && !after.Bundle.Incomplete { // a failed download is among the problems
 		return nil, nil, errors.New("a submodule or LFS file cannot be fetched; see `gitopsctl plan --revision`")
 	}
+	note := func(stack, message string) {
+		after.Bundle.Problems = append(after.Bundle.Problems, manifest.Problem{
+			Severity: manifest.Notice, Rule: "plan.head-commit", Stack: stack, Message: message,
+		})
+	}
 	for _, found := range after.Bundle.Found {
-		if found.UsesCommit && head != base {
-			after.Bundle.Problems = append(after.Bundle.Problems, manifest.Problem{
-				Severity: manifest.Notice, Rule: "plan.head-commit", Stack: found.Name,
-				Message: "GITOPS_COMMIT is the head of the pull request here; the merge gets another commit",
-			})
+		if found.UsesCommit && head != base && !src.FollowsTags() {
+			note(found.Name, "GITOPS_COMMIT is the head of the pull request here; the merge gets another commit")
 		}
+	}
+	if tag := cmp.Or(src.Tag, src.DefaultTag); tag != "" {
+		note("", "This plan has all changes since the tag "+tag+", which it keeps as GITOPS_TAG; the next tag deploys them")
 	}
 	inlineNewFiles(before.Bundle, after)
 	return after.Bundle, changedStacks(before.Bundle, after.Bundle), nil
