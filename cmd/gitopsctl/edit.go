@@ -114,6 +114,9 @@ func editCheckout(
 				return nil, "", fmt.Errorf("stack %s does not render: %s", stack, p)
 			}
 		}
+		if !slices.ContainsFunc(b.Found, func(f manifest.FoundStack) bool { return f.Name == stack }) {
+			return nil, "", fmt.Errorf("%s has no stack %.80q; pass the directory of its source with --path", o.path, stack)
+		}
 		if i := slices.IndexFunc(b.Stacks, func(s manifest.Stack) bool { return s.Name == stack }); i >= 0 {
 			inputs = append(append(inputs, b.Stacks[i].Files...), path.Join(b.Stacks[i].Dir, ".env"))
 		}

@@ -135,6 +135,9 @@ func (c *cli) preview(ctx context.Context, o planOptions) (api.Preview, error) {
 		o.source = stacks[0].Name
 	}
 	o.render.source = o.source
+	o.render.hasNoTag = slices.ContainsFunc(stacks, func(s api.SourceStatus) bool {
+		return s.Name == o.source && s.Tag+s.TagRange == ""
+	})
 	if err := c.useStoredValues(ctx, &o.render); err != nil {
 		return api.Preview{}, err
 	}

@@ -33,6 +33,7 @@ type renderOptions struct {
 	storedFiles []string
 	certDirs    []string
 	ignoredEnv  bool
+	hasNoTag    bool             // the source follows a branch
 	values      *manifest.Values // of the source that the path stands for; nil without a daemon
 }
 
@@ -70,7 +71,9 @@ func (o *renderOptions) options(ctx context.Context) (opts render.Options, notic
 	}
 	// Outside a repository, any commit shows whether the files are valid.
 	opts.Revision.Commit = cmp.Or(gitOutput(ctx, root, "rev-parse", "-q", "--verify", "HEAD"), strings.Repeat("0", 40))
-	opts.Tag = gitOutput(ctx, root, "describe", "--tags", "--abbrev=0")
+	if !o.hasNoTag {
+		opts.Tag = gitOutput(ctx, root, "describe", "--tags", "--abbrev=0")
+	}
 	if dir, err := os.UserCacheDir(); err == nil {
 		opts.Fetcher = downloads.Cache{Dir: filepath.Join(dir, "gitopsd", "downloads"), CertDirs: o.certDirs}
 	}

@@ -84,7 +84,7 @@ func (c *cli) awaitDeployment(ctx context.Context, stack string, res api.Result)
 		return p.End != "", nil
 	})
 	if errors.Is(err, errNotApplied) {
-		return c.await(ctx, []syncPart{{stack: stack, result: res}})
+		return c.await(ctx, []syncPart{{stack: stack, result: res}}, syncOptions{})
 	}
 	if err != nil {
 		return err

@@ -125,7 +125,7 @@ func (c *cli) writeStatus(ctx context.Context, st api.Status, stack string) erro
 		if at := slices.IndexFunc(st.Concerns, func(o api.Concern) bool { return o.Update != "" && o.Task != "" }); at >= 0 {
 			words = c.lastWords(ctx, st.Concerns[at].Task)
 		} else if failed(st.Stacks[0].Outcome) {
-			words = c.lastWords(ctx, c.failedTask(ctx, stack, st.Stacks[0].Outcome.Reason))
+			words = c.lastWords(ctx, st.Stacks[0].Outcome.Reason.Task(stack))
 		}
 	}
 	switch {

@@ -21,7 +21,7 @@ import (
 )
 
 type syncOptions struct {
-	target           string
+	target, revision string
 	wait, skipChecks bool
 	// At most one of these is set. Without them, the target is a stack, a source or both.
 	isStack, isSource bool
@@ -55,6 +55,10 @@ is still under way counts, unless you name another stack. A superseded commit ge
 its successor. An unreachable Git server is tried again until the timeout. A source that cannot be
 fetched stops no other. It waits for a source's checks; a failed or skipped one means exit code 4.
 
+With --revision, it succeeds only when that commit or tag runs, or a later one that contains it. So
+earlier failures count too, and a change that was rolled back and is left out means exit code 3. It
+fails at once if the source does not follow that revision.
+
 A name that is both a stack and a source means that stack, and the stacks that the source's newest
 commit changes or blocks. --stack and --source select only one of them.
 
@@ -66,7 +70,8 @@ Exit codes without --wait: 0 fetched and evaluated, 2 error.
 Exit codes with --wait: 0 Deployed, 2 error, 3 RolledBack, 4 action required (Stalled, Blocked,
 changes to a suspended or pinned stack, or Deployed with a service or route that is down), 5 timeout.`,
 		Example: "  gitopsctl sync\n" +
-			"  gitopsctl sync shop --wait --timeout 15m",
+			"  gitopsctl sync shop --wait --timeout 15m\n" +
+			"  gitopsctl sync --source prod --wait --revision v1.4.0",
 		Args: cobra.MaximumNArgs(1),
 		ValidArgsFunction: c.complete(oneOf(func(st api.Status) []string {
 			return append(stackNames(st), sourceNames(st)...)
@@ -78,10 +83,14 @@ changes to a suspended or pinned stack, or Deployed with a service or route that
 			if len(args) > 0 && (o.isStack || o.isSource) {
 				return errors.New("pass either a name, --stack or --source")
 			}
+			if cmd.Flags().Changed("revision") && (o.revision == "" || !o.wait) { // a variable of CI may be unset
+				return errors.New("--revision needs a commit or tag, and --wait")
+			}
 			return c.sync(cmd.Context(), o)
 		},
 	}
 	cmd.Flags().BoolVar(&o.wait, "wait", false, "wait for the outcome")
+	cmd.Flags().StringVar(&o.revision, "revision", "", "succeed only when this `commit` or tag runs")
 	cmd.Flags().BoolVar(&o.skipChecks, "skip-checks", false, "deploy the newest commit without the checks of --wait-for")
 	cmd.Flags().StringVar(&stack, "stack", "", "sync the stack with this `name`, even if a source has it too")
 	cmd.Flags().StringVar(&source, "source", "", "sync the source with this `name`, even if a stack has it too")
@@ -160,6 +169,9 @@ func (c *cli) syncAll(ctx context.Context, o syncOptions) error {
 	if o.skipChecks && len(parts) > 1 {
 		return errors.New("--skip-checks releases one commit; name its source with --source")
 	}
+	if o.revision != "" && len(parts) > 1 {
+		return errors.New("--revision belongs to one source; name it with --source")
+	}
 	c.fetchAll(ctx, parts, o)
 	var fetched []syncPart
 	var failures []error
@@ -174,7 +186,9 @@ func (c *cli) syncAll(ctx context.Context, o syncOptions) error {
 		}
 		fetched = append(fetched, p)
 		results = append(results, p.result)
-		if o.wait {
+		if o.wait && o.skipChecks {
+			c.noteWrapped(api.ShortCommits(p.result.Message))
+		} else if o.wait {
 			c.note("%s: %s", p.result.Source, revision(p.result.Revision))
 		} else if !c.structured() {
 			fmt.Fprintln(c.out, report.CleanLine(api.ShortCommits(p.result.Message)))
@@ -185,7 +199,7 @@ func (c *cli) syncAll(ctx context.Context, o syncOptions) error {
 	case failure != nil && (len(fetched) == 0 || ctx.Err() != nil):
 		return failure
 	case o.wait:
-		err = c.await(ctx, fetched)
+		err = c.await(ctx, fetched, o)
 	case c.structured():
 		err = c.printData(results)
 	}
@@ -232,7 +246,7 @@ func (c *cli) syncOwnSources(ctx context.Context, st api.Status, o syncOptions) 
 const replicationPoll = 100 * time.Millisecond
 
 // await follows the stacks to their ends and chooses the exit code.
-func (c *cli) await(ctx context.Context, parts []syncPart) error {
+func (c *cli) await(ctx context.Context, parts []syncPart, o syncOptions) error {
 	ends := []api.Progress{}
 	var earlier, untouched, sources []string
 	printed := progressLog{}
@@ -276,7 +290,26 @@ func (c *cli) await(ctx context.Context, parts []syncPart) error {
 		}
 	}
 	stopProgress()
-	return c.reportEnds(ctx, ends, earlier, untouched)
+	if o.revision == "" {
+		return c.reportEnds(ctx, ends, earlier, untouched)
+	}
+	if err := c.reportEnds(ctx, ends, nil, untouched); err != nil {
+		return err
+	}
+	return c.confirmRevision(ctx, parts[0], ends, o)
+}
+
+// confirmRevision returns an error if stacks that count as Deployed may lack a part of the awaited revision.
+func (c *cli) confirmRevision(ctx context.Context, part syncPart, ends []api.Progress, o syncOptions) error {
+	if slices.ContainsFunc(ends, func(p api.Progress) bool { return p.LeftOut != "" }) {
+		return exit(exitRolledBack)
+	}
+	if !slices.ContainsFunc(ends, func(p api.Progress) bool { return p.Revision != part.result.Revision }) {
+		return nil
+	}
+	o.skipChecks = false
+	_, err := c.fetchPart(ctx, part, o) // a force push may have superseded it
+	return err
 }
 
 // watchPart waits for the stacks that a part selects.
@@ -465,26 +498,10 @@ type lastWords struct {
 	Lines []string `json:"lines"`
 }
 
-// tellLastWords shows what the task wrote last that a reason is about; see [cli.failedTask].
+// tellLastWords shows what the task wrote last that a reason is about. Any other task's log would seem to
+// explain this failure.
 func (c *cli) tellLastWords(ctx context.Context, stack string, why state.Reason) {
-	c.writeLastWords(c.lastWords(ctx, c.failedTask(ctx, stack, why)))
-}
-
-// failedTask is the task that a reason is about, or else a failed one that the stack has still; empty = there is none.
-func (c *cli) failedTask(ctx context.Context, stack string, why state.Reason) string {
-	if task := why.Task(stack); task != "" {
-		return task
-	}
-	st, err := c.daemon().Status(ctx, stack)
-	if err != nil {
-		return ""
-	}
-	for _, t := range allTasks(st) {
-		if t.Report.Failures > 0 {
-			return t.ID
-		}
-	}
-	return ""
+	c.writeLastWords(c.lastWords(ctx, why.Task(stack)))
 }
 
 // lastWords reads what tasks wrote last, of those where that can be read.

@@ -69,6 +69,7 @@ func (c *cli) fetchPart(ctx context.Context, p syncPart, o syncOptions) (res api
 // because the commit may be restarting that server.
 func (c *cli) fetch(ctx context.Context, source, stack string, o syncOptions) (api.Result, error) {
 	op := api.Operation{Kind: api.OpSync, Actor: c.actor(), Source: source, Stack: stack, SkipChecks: o.skipChecks}
+	op.Revision = o.revision
 	if o.wait {
 		op.Reason = api.RetriedSync
 	}
