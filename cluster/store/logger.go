@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"log"
 	"log/slog"
 	"slices"
 	"strings"
@@ -20,12 +19,12 @@ import (
 type raftLogger struct {
 	to      *slog.Logger
 	limiter *logLimiter
-	name    string
-	implied []any
 }
 
 func newRaftLogger(to *slog.Logger) hclog.Logger {
-	return &raftLogger{to: to.With("component", "raft"), limiter: &logLimiter{at: map[string]time.Time{}}}
+	logger := hclog.NewInterceptLogger(&hclog.LoggerOptions{Level: hclog.Off, Output: io.Discard}) // only the sink writes
+	logger.RegisterSink(&raftLogger{to: to.With("component", "raft"), limiter: &logLimiter{at: map[string]time.Time{}}})
+	return logger
 }
 
 // logLimiter limits Raft's messages about an unreachable server and about elections without a quorum. Raft retries many
@@ -70,8 +69,6 @@ func (l *raftLogger) level(h hclog.Level) slog.Level {
 	return slog.LevelDebug - 4
 }
 
-func (l *raftLogger) on(h hclog.Level) bool { return l.to.Enabled(context.Background(), l.level(h)) }
-
 // isRoutine reports whether a warning is expected at every start or shutdown: Raft skips entries that replay applied, a
 // server without a known leader holds an election, or a due snapshot comes too late or has nothing new.
 func isRoutine(msg string, args []any) bool {
@@ -90,7 +87,8 @@ func isRoutine(msg string, args []any) bool {
 	return false
 }
 
-func (l *raftLogger) Log(h hclog.Level, msg string, args ...any) {
+// Accept implements [hclog.SinkAdapter].
+func (l *raftLogger) Accept(_ string, h hclog.Level, msg string, args ...any) {
 	level := l.level(h)
 	if isRoutine(msg, args) {
 		level = slog.LevelDebug
@@ -111,54 +109,4 @@ func (l *raftLogger) Log(h hclog.Level, msg string, args ...any) {
 		}
 	}
 	l.to.Log(context.Background(), level, msg, plain...) //nolint:sloglint // raft's own messages
-}
-
-func (l *raftLogger) Trace(msg string, args ...any) { l.Log(hclog.Trace, msg, args...) }
-func (l *raftLogger) Debug(msg string, args ...any) { l.Log(hclog.Debug, msg, args...) }
-func (l *raftLogger) Info(msg string, args ...any)  { l.Log(hclog.Info, msg, args...) }
-func (l *raftLogger) Warn(msg string, args ...any)  { l.Log(hclog.Warn, msg, args...) }
-func (l *raftLogger) Error(msg string, args ...any) { l.Log(hclog.Error, msg, args...) }
-
-func (l *raftLogger) IsTrace() bool { return l.on(hclog.Trace) }
-func (l *raftLogger) IsDebug() bool { return l.on(hclog.Debug) }
-func (l *raftLogger) IsInfo() bool  { return l.on(hclog.Info) }
-func (l *raftLogger) IsWarn() bool  { return l.on(hclog.Warn) }
-func (l *raftLogger) IsError() bool { return l.on(hclog.Error) }
-
-func (l *raftLogger) ImpliedArgs() []any { return l.implied }
-func (l *raftLogger) Name() string       { return l.name }
-
-func (l *raftLogger) With(args ...any) hclog.Logger {
-	return &raftLogger{to: l.to.With(args...), limiter: l.limiter, name: l.name, implied: append(l.implied[:len(l.implied):len(l.implied)], args...)}
-}
-
-func (l *raftLogger) Named(name string) hclog.Logger {
-	if l.name != "" {
-		name = l.name + "." + name
-	}
-	return l.ResetNamed(name)
-}
-
-func (l *raftLogger) ResetNamed(name string) hclog.Logger {
-	return &raftLogger{to: l.to, limiter: l.limiter, name: name, implied: l.implied}
-}
-
-// SetLevel does nothing: the slog handler decides.
-func (l *raftLogger) SetLevel(hclog.Level) {}
-
-func (l *raftLogger) GetLevel() hclog.Level {
-	for h := hclog.Trace; h <= hclog.Error; h++ {
-		if l.on(h) {
-			return h
-		}
-	}
-	return hclog.Off
-}
-
-func (l *raftLogger) StandardLogger(*hclog.StandardLoggerOptions) *log.Logger {
-	return slog.NewLogLogger(l.to.Handler(), slog.LevelInfo)
-}
-
-func (l *raftLogger) StandardWriter(o *hclog.StandardLoggerOptions) io.Writer {
-	return l.StandardLogger(o).Writer()
 }

@@ -16,6 +16,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -100,18 +101,10 @@ func (o Options) withDefaults() (Options, error) {
 			o.Address = o.Network.Addr().String()
 		}
 	}
-	if o.Timing == (Timing{}) {
-		o.Timing = LAN
-	}
-	if o.ProposeTimeout == 0 {
-		o.ProposeTimeout = 2 * time.Second
-	}
-	if o.SnapshotEntries == 0 {
-		o.SnapshotEntries = 8192
-	}
-	if o.SnapshotBytes == 0 {
-		o.SnapshotBytes = 16 << 20
-	}
+	o.Timing = cmp.Or(o.Timing, LAN)
+	o.ProposeTimeout = cmp.Or(o.ProposeTimeout, 2*time.Second)
+	o.SnapshotEntries = cmp.Or(o.SnapshotEntries, 8192)
+	o.SnapshotBytes = cmp.Or(o.SnapshotBytes, 16<<20)
 	if o.Now == nil {
 		o.Now = time.Now
 	}
