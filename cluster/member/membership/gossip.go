@@ -59,7 +59,7 @@ func (m *Manager) watchState(ctx context.Context) error {
 				roots = c.Value.Roots
 			}
 		}
-		m.Port().Revoke(removedIDs(view), nil)
+		m.Port().Revoke(removedIDs(view))
 		// Peers would reject outdated keys from a replica that is still catching up.
 		keysAreUsable := m.IsCaughtUp() || early
 		isNeeded := m.Gossip() != nil || !m.isLone(view)

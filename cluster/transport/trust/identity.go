@@ -126,7 +126,7 @@ type Peer struct {
 	Cluster   string
 	Node      string // id
 	Role      Role
-	Serial    string      // of the certificate, in hexadecimal: what Port.Revoke takes
+	Serial    string      // of the certificate, in hexadecimal
 	Root      Fingerprint // the root that the certificate chains to
 	NotBefore time.Time
 	NotAfter  time.Time

@@ -71,7 +71,6 @@ type Port struct {
 	configs    map[string]*tls.Config // of the present identity, by route
 	conns      map[*conn]bool         // open, of either direction
 	nodes      map[string]bool        // revoked
-	serials    map[string]bool        // revoked
 	ran, ended bool
 }
 
@@ -169,17 +168,14 @@ func (p *Port) Identity() *Identity {
 	return p.identity
 }
 
-// Revoke replaces the revoked node IDs and certificate serial numbers, and closes their open connections.
-func (p *Port) Revoke(nodes, serials []string) {
-	set := func(list []string) map[string]bool {
-		m := map[string]bool{}
-		for _, s := range list {
-			m[s] = true
-		}
-		return m
+// Revoke replaces the revoked node IDs, and closes their open connections.
+func (p *Port) Revoke(nodes []string) {
+	revoked := map[string]bool{}
+	for _, node := range nodes {
+		revoked[node] = true
 	}
 	p.mu.Lock()
-	p.nodes, p.serials = set(nodes), set(serials)
+	p.nodes = revoked
 	p.mu.Unlock()
 	p.closeMatching(p.checkRevoked)
 }
@@ -319,7 +315,7 @@ func (p *Port) track(c *conn) error {
 func (p *Port) checkRevoked(c *conn) error {
 	switch {
 	case c.peer == nil:
-	case p.nodes[c.peer.Node] || p.serials[c.peer.Serial]:
+	case p.nodes[c.peer.Node]:
 		return Refuse(CodeRevoked,
 			"node %s or its certificate %s was removed from cluster %s; `gitopsd teardown` prints how to join it with a token",
 			c.peer.Node, c.peer.Serial, c.peer.Cluster)

@@ -174,7 +174,7 @@ func TestWhoIsRemovedIsCutOffAtOnce(t *testing.T) {
 	other := must[net.Conn](t)(good.dial(t, protoAPI, server, "n-1"))
 	expectSay(t, in, "1", "n-2:1")
 	expectSay(t, out, "1", "n-1:1")
-	server.Revoke([]string{"n-2"}, nil)
+	server.Revoke([]string{"n-2"})
 	for _, conn := range []net.Conn{in, out} {
 		if got, err := say(conn, "2"); err == nil {
 			t.Errorf("a removed node is answered: %q", got)
@@ -187,11 +187,7 @@ func TestWhoIsRemovedIsCutOffAtOnce(t *testing.T) {
 	_, err = server.dial(t, protoAPI, bad, "n-2")
 	refused(t, err, CodeRevoked, "node n-2")
 
-	// By serial: the node with its next certificate is welcome.
-	server.Revoke(nil, []string{bad.Identity().Peer().Serial})
-	_, err = bad.dial(t, protoAPI, server, "n-1")
-	refused(t, err, CodeRevoked, "its certificate "+bad.Identity().Peer().Serial)
-	bad.Use(member(t, a, "n-2", RoleWorker, noon))
+	server.Revoke(nil) // it replaces the list
 	in = must[net.Conn](t)(bad.dial(t, protoAPI, server, "n-1"))
 	expectSay(t, in, "3", "n-2:3")
 	in.Close()
