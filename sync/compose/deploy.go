@@ -231,10 +231,7 @@ func (c *converter) resources(in types.ServiceConfig) manifest.Resources {
 	}
 	cpu := cores("cpus", in.CPUS)
 	if in.CPUQuota > 0 {
-		period := in.CPUPeriod
-		if period == 0 {
-			period = 100_000
-		}
+		period := cmp.Or(in.CPUPeriod, 100_000)
 		if period < 1000 || period > 1_000_000 || in.CPUQuota > math.MaxInt64/1_000_000_000 {
 			c.Refuse(in.Name, "cpu_period", "must be from 1000 to 1000000 microseconds")
 			period = 100_000

@@ -1,6 +1,7 @@
 package compose
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -465,10 +466,7 @@ func (c *converter) tmpfs(service, spec string) (manifest.Mount, bool) {
 // config mounts a config as a file of content.
 func (c *converter) config(service string, use types.ServiceConfigObjConfig) (manifest.Mount, bool) {
 	pos, _ := c.Locate("services", service, "configs", use.Source)
-	target := use.Target
-	if target == "" {
-		target = "/" + use.Source
-	}
+	target := cmp.Or(use.Target, "/"+use.Source)
 	if !path.IsAbs(target) {
 		target = "/" + target
 	}
@@ -623,9 +621,7 @@ func (c *converter) secretUses(in types.ServiceConfig) []manifest.SecretUse {
 		if decl.External {
 			u.Secret = decl.Name
 		}
-		if u.Target == "" {
-			u.Target = use.Source
-		}
+		u.Target = cmp.Or(u.Target, use.Source)
 		if !path.IsAbs(u.Target) {
 			u.Target = "/run/secrets/" + u.Target
 		}

@@ -1,6 +1,7 @@
 package compose
 
 import (
+	"cmp"
 	"errors"
 	"path"
 	"slices"
@@ -12,14 +13,6 @@ import (
 	"github.com/gitopsd/gitopsd/sync/internal/checkout"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
-
-func capabilities(in []string) []string {
-	var out []string
-	for _, s := range in {
-		out = append(out, strings.TrimPrefix(strings.ToUpper(s), "CAP_"))
-	}
-	return sorted(out)
-}
 
 // security normalizes security_opt to KEY=VALUE, and separates no-new-privileges. The last of duplicate keys wins.
 func (c *converter) security(in types.ServiceConfig) (opts []string, noNewPrivs bool) {
@@ -87,8 +80,7 @@ func (c *converter) seccomp(service, file string) string {
 	profile, err := manifest.ParseSeccomp(data)
 	if err != nil {
 		at := manifest.Pos{File: name}
-		var bad *manifest.SeccompError
-		if errors.As(err, &bad) {
+		if bad, ok := errors.AsType[*manifest.SeccompError](err); ok {
 			at.Line = bad.Line
 		}
 		c.Add(manifest.Error, "seccomp", at, service, "seccomp profile: %v", err)
@@ -110,9 +102,7 @@ func (c *converter) devices(in types.ServiceConfig) []manifest.Device {
 			continue
 		}
 		dev := manifest.Device{Source: path.Clean(d.Source), Target: d.Target, Permissions: d.Permissions}
-		if dev.Target == "" {
-			dev.Target = dev.Source
-		}
+		dev.Target = cmp.Or(dev.Target, dev.Source)
 		if dev.Permissions == "rwm" {
 			dev.Permissions = ""
 		}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/sync/internal/extension"
 	"github.com/gitopsd/gitopsd/sync/manifest"
+	"github.com/gitopsd/gitopsd/sync/render"
 )
 
 // convertService converts one Compose service.
@@ -53,7 +54,7 @@ func (c *converter) convertContainer(in types.ServiceConfig, x *extension.Servic
 		Name: name, Image: c.image(in), Platform: c.platform(in), Runtime: c.runtime(in), PullPolicy: c.pullPolicy(in),
 		WorkingDir: in.WorkingDir, User: in.User, Groups: in.GroupAdd, ContainerName: in.ContainerName,
 		StopSignal: in.StopSignal, Privileged: in.Privileged, ReadOnly: in.ReadOnly,
-		CapAdd: capabilities(in.CapAdd), CapDrop: capabilities(in.CapDrop), CgroupRules: in.DeviceCgroupRules,
+		CapAdd: render.Capabilities(in.CapAdd), CapDrop: render.Capabilities(in.CapDrop), CgroupRules: in.DeviceCgroupRules,
 		Init: in.Init != nil && *in.Init, TTY: in.Tty, StdinOpen: in.StdinOpen,
 		Labels: c.labels(in), Health: c.health(in),
 		Probe: c.Probe(name, "probe", x.Probe), Readiness: c.Probe(name, "readiness", x.Readiness),

@@ -16,6 +16,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/sync/internal/diag"
 	"github.com/gitopsd/gitopsd/sync/manifest"
+	"github.com/gitopsd/gitopsd/sync/render"
 )
 
 // This file checks values that compose-go takes as they are, and that only the kernel or the runtime would refuse: then a task fails on a
@@ -40,7 +41,7 @@ func (c *converter) values(in types.ServiceConfig) {
 	for _, list := range []struct {
 		key   string
 		names []string
-	}{{"cap_add", capabilities(in.CapAdd)}, {"cap_drop", capabilities(in.CapDrop)}} {
+	}{{"cap_add", render.Capabilities(in.CapAdd)}, {"cap_drop", render.Capabilities(in.CapDrop)}} {
 		for _, name := range list.names {
 			if !slices.Contains(capabilityNames, name) {
 				way := "see capabilities(7)"

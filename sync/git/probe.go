@@ -1,6 +1,7 @@
 package git
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -31,8 +32,7 @@ func testSource(ctx context.Context, spec Spec, limits Limits, tmp string) Repor
 	ok := func(name, detail string) { rep.Steps = append(rep.Steps, Step{name, true, detail}) }
 	failed := func(name string, err error) Report {
 		err = explain(ctx, "", Unreachable, err, spec.secrets())
-		var own *Error
-		if errors.As(err, &own) {
+		if own, ok := errors.AsType[*Error](err); ok {
 			own.Op = "" // the step's name replaces it
 		}
 		rep.Steps = append(rep.Steps, Step{name, false, err.Error()})
@@ -101,11 +101,7 @@ func testSource(ctx context.Context, spec Spec, limits Limits, tmp string) Repor
 	}
 	ok("commit", fmt.Sprintf("fetched, %d unusable entries", len(c.Problems)))
 	ok("signature", signatureDetail(spec, c.Signer))
-	path := cleanSubPath(spec.Path)
-	if path == "" {
-		path = "the root of the repository"
-	}
-	ok("path", path)
+	ok("path", cmp.Or(cleanSubPath(spec.Path), "the root of the repository"))
 	return rep
 }
 

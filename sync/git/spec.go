@@ -487,9 +487,7 @@ func hasControl(s string) bool {
 }
 
 func sshUser(l location) (location, error) {
-	if l.user == "" {
-		l.user = "git"
-	}
+	l.user = cmp.Or(l.user, "git")
 	if !plainName.MatchString(l.user) {
 		return l, fail(InvalidSource,
 			"the user name in the URL has characters other than letters, digits, dot, dash and underscore", urlForms)

@@ -162,9 +162,7 @@ func (s *Store) fetch(ctx context.Context, worktree string, spec Spec, tip Tip) 
 		spec.Tag, spec.TagRange = tip.Ref, ""
 	}
 	needsTag := tip.Object == "" && strings.HasPrefix(spec.refName(), "refs/tags/")
-	if tip.Object == "" {
-		tip.Object = tip.Commit
-	}
+	tip.Object = cmp.Or(tip.Object, tip.Commit)
 	if !isHexID(tip.Commit) || !isHexID(tip.Object) {
 		return nil, fail(RefNotFound, fmt.Sprintf("fetch %s: %q is not a full commit ID", spec,
 			printable(tip.Commit, 60)), "")

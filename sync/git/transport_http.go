@@ -191,12 +191,10 @@ func (r *httpTransport) statusError(code int) *Error {
 
 // connectionError classifies a failure to connect or to send a request. It omits the URL, which net/http includes.
 func connectionError(err error) error {
-	var own *Error
-	if errors.As(err, &own) {
+	if own, ok := errors.AsType[*Error](err); ok {
 		return own
 	}
-	var uerr *url.Error
-	if errors.As(err, &uerr) {
+	if uerr, ok := errors.AsType[*url.Error](err); ok {
 		err = uerr.Err
 	}
 	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
@@ -218,8 +216,7 @@ func connectionError(err error) error {
 		return fail(Unreachable, "the server's certificate is not valid: "+printable(invalid.Error(), 200),
 			"renew it, or check this machine's clock")
 	}
-	var dns *net.DNSError
-	if errors.As(err, &dns) {
+	if dns, ok := errors.AsType[*net.DNSError](err); ok {
 		return fail(Unreachable, "the name "+printable(dns.Name, 100)+" cannot be resolved",
 			"check the URL and this machine's DNS")
 	}

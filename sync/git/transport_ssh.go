@@ -67,11 +67,7 @@ func openSSH(spec Spec, l location, limits Limits) (*sshSession, error) {
 }
 
 func (l location) address() string {
-	port := l.port
-	if port == "" {
-		port = "22"
-	}
-	return net.JoinHostPort(l.host, port)
+	return net.JoinHostPort(l.host, cmp.Or(l.port, "22"))
 }
 
 func parseKey(a Auth) (ssh.Signer, error) {
@@ -177,8 +173,7 @@ func (r *sshSession) connect(ctx context.Context, command string) error {
 }
 
 func (r *sshSession) sshError(ctx context.Context, err error) error {
-	var own *Error
-	if errors.As(err, &own) {
+	if own, ok := errors.AsType[*Error](err); ok {
 		return own
 	}
 	if cause := cmp.Or(ctx.Err(), r.conn.stallError()); cause != nil {
