@@ -189,7 +189,7 @@ func TestRestore(t *testing.T) {
 		t.Fatal(err)
 	}
 	var file bytes.Buffer
-	if err := backup.Write(&file, person.Public(), backup.Header{Made: time.Unix(2, 0), Cluster: "c-1", Node: "alpha"}, sealed, nil, nil); err != nil {
+	if err := backup.WriteFrom(&file, person.Public(), backup.Header{Made: time.Unix(2, 0), Cluster: "c-1", Node: "alpha"}, sealed, nil, nil); err != nil {
 		t.Fatal(err)
 	}
 	age := filepath.Join(files, "backup.age")

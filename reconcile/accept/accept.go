@@ -68,8 +68,6 @@ type Intake struct {
 	// ChangedFiles returns the files that a mount's next version adds or changes, by their paths from the stack's
 	// directory. Without it, or after an error, any file may have changed.
 	ChangedFiles func(was, next manifest.Mount) ([]string, error)
-	// KeepsFiles reports whether the nodes have found that one of [MountChanges] leaves no files behind. It may be nil.
-	KeepsFiles func(data.MountChange) bool
 	// Mounts has the findings of the nodes in more detail. Either field is enough to accept a change.
 	Mounts map[data.MountChange]data.MountFinding
 	// LookAtHosts fills in the findings on which the placements of a preview depend. It may be nil.

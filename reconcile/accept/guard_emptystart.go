@@ -32,8 +32,7 @@ func (a *acceptance) checkEmptyStarts() []hold {
 				hasDeleted = true
 			}
 			isCurrentCopy := start.Found.KeepsFiles && !start.Found.IsRunning
-			isHarmless := isScratchOfJob(start.Data, next.Service(start.Service)) || isCurrentCopy ||
-				a.in.KeepsFiles != nil && a.in.KeepsFiles(start.Change)
+			isHarmless := isScratchOfJob(start.Data, next.Service(start.Service)) || isCurrentCopy
 			if isHarmless && !slices.Contains(deleted, data.CopyKey(start.Data)) {
 				continue
 			}

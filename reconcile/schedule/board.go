@@ -253,12 +253,6 @@ func (b *Board) Hold(node, service string, spec *manifest.Service) {
 	b.Adjust(service, Held{Node: node, Spec: spec, Leaving: true}, 1)
 }
 
-// Publish reserves the host ports of a spec for a service that already runs on the node. It reports
-// whether all were free; otherwise it reserves none.
-func (b *Board) Publish(node, service string, spec *manifest.Service) bool {
-	return b.TakePorts(node, service, spec, nil)
-}
-
 // PortHolders returns the other services that have a host port of the spec on any node, sorted.
 func (b *Board) PortHolders(service string, spec *manifest.Service) (holders []string) {
 	for _, p := range spec.Ports {

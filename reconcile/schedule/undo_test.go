@@ -71,7 +71,7 @@ func TestKeptBoardIsAsANewOne(t *testing.T) {
 			for range rapid.IntRange(0, 5).Draw(t, "tries") {
 				switch x := draw(); rapid.IntRange(0, 3).Draw(t, "try") {
 				case 0:
-					kept.Publish(x.node, x.service, x.spec)
+					kept.TakePorts(x.node, x.service, x.spec, nil)
 				case 1:
 					kept.Fail(x.node, x.service, 5)
 				case 2:

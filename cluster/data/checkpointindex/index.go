@@ -81,13 +81,7 @@ func (s Store) List() (all []Entry) {
 	return all
 }
 
-// Get returns the entry of a volume with an ID.
-func (s Store) Get(id string, vol state.Volume) (Entry, bool) {
-	e, _ := s.Load(id, vol)
-	return e, e.ID != ""
-}
-
-// Load is [Store.Get] with the error of an entry that cannot be read. A missing or invalid one is the zero value.
+// Load returns the entry of a volume with an ID, or why it cannot be read. A missing or invalid one is the zero value.
 func (s Store) Load(id string, vol state.Volume) (Entry, error) {
 	return read(s.file(&state.Copy{ID: id, Volume: vol}))
 }

@@ -367,7 +367,7 @@ func (j *job) expire(ctx context.Context, part workflow.Part) error {
 	}
 	v, latest := j.View(), j.describe(part)
 	series := workflow.JoinSeries(v, j.op.Stack, part, all)
-	needed := workflow.NeededSnapshots(v, "")
+	needed := workflow.NeededSnapshots(v)
 	expired := slices.DeleteFunc(workflow.Expired(series, latest, policy), func(id string) bool {
 		return lacksData || slices.ContainsFunc(needed, func(prefix string) bool { return strings.HasPrefix(id, prefix) })
 	})

@@ -41,15 +41,12 @@ func Expired(all []api.Snapshot, latest api.Snapshot, policy manifest.Backup) (i
 	return ids
 }
 
-// NeededSnapshots returns the IDs of the snapshots of a stack that retention must keep regardless of its
+// NeededSnapshots returns the IDs of the snapshots that retention must keep regardless of its
 // rules: those that a rollback to the last deployed revision restores, and those that operations wait to use.
-// An empty stack means all.
-func NeededSnapshots(v *state.View, stack string) (ids []string) {
+func NeededSnapshots(v *state.View) (ids []string) {
 	var parts []Part
 	for name := range v.Stacks.All() {
-		if stack == "" || name == stack {
-			parts = append(parts, neededPoint(v, name).Parts...)
-		}
+		parts = append(parts, neededPoint(v, name).Parts...)
 	}
 	for _, e := range Operations.All(v) {
 		if op := e.Value; op.Kind != Backup && !op.IsDecided() {

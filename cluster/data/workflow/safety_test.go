@@ -205,7 +205,7 @@ func TestRetentionKeepsTheSnapshotOfTheLastDeployedRevision(t *testing.T) {
 		if n == 0 {
 			first = w.last().Parts[0].Snapshot.ID
 		}
-		if got := NeededSnapshots(w.view(), "shop"); first == "" || !slices.Equal(got, []string{first}) {
+		if got := NeededSnapshots(w.view()); first == "" || !slices.Equal(got, []string{first}) {
 			t.Fatalf("after %d failed updates, retention keeps %v, want %s", n+1, got, first)
 		}
 	}
@@ -214,7 +214,7 @@ func TestRetentionKeepsTheSnapshotOfTheLastDeployedRevision(t *testing.T) {
 	}
 	w.push("c", version(100, ""))
 	w.push("d", version(101, ""))
-	if got := NeededSnapshots(w.view(), "shop"); !slices.Equal(got, []string{w.last().Parts[0].Snapshot.ID}) {
+	if got := NeededSnapshots(w.view()); !slices.Equal(got, []string{w.last().Parts[0].Snapshot.ID}) {
 		t.Errorf("after two deployed revisions, retention keeps %v", got)
 	}
 }

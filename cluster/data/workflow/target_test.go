@@ -36,7 +36,7 @@ func TestRetentionKeepsTheDataFromBeforeTheFirstFailure(t *testing.T) {
 		if len(all) != 4 || SupersededCheckpoints(all)[first.ID] || IsSpareCheckpoint(v, &first) {
 			t.Errorf("%s: the first of these checkpoints may be deleted: %+v", consistency, all)
 		}
-		if snapshot := sorted(v, points, "")[0].Value.Parts[0].Snapshot.ID; !slices.Contains(NeededSnapshots(v, "shop"), snapshot) {
+		if snapshot := sorted(v, points, "")[0].Value.Parts[0].Snapshot.ID; !slices.Contains(NeededSnapshots(v), snapshot) {
 			t.Errorf("%s: the first snapshot may be deleted", consistency)
 		}
 		if _, plan, err := PlanRollback(v, "shop", ""); err != nil || plan.Backup != first.ID {

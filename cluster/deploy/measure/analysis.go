@@ -13,6 +13,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/deploy/analysis"
 	"github.com/gitopsd/gitopsd/cluster/internal/clip"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -32,7 +33,7 @@ func (c *controller) startAnalyses(ctx context.Context, g *errgroup.Group, view 
 		svc, _ := view.Services.Get(key)
 		spec, _ := view.Specs.Get(svc.Value.Target)
 		due, next := rollout.Due(svc.Value, &spec.Value.Service, c.Now().Log)
-		wake = earliest(earliest(wake, next), c.startReview(ctx, g, view, key))
+		wake = plan.Earlier(plan.Earlier(wake, next), c.startReview(ctx, g, view, key))
 		for _, i := range due {
 			m := measurement{key, svc.Value.Target, svc.Value.Stage, i}
 			if c.busy[m] {

@@ -15,6 +15,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/deploy/analysis"
 	"github.com/gitopsd/gitopsd/reconcile/autoscale"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/scaling"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -52,7 +53,7 @@ func (c *controller) startScaling(ctx context.Context, g *errgroup.Group, view *
 			continue
 		}
 		if now.Before(s.due) {
-			wake = earliest(wake, s.due)
+			wake = plan.Earlier(wake, s.due)
 			continue
 		}
 		s.busy, s.due = true, now.Add(policy.Interval.Std())

@@ -8,6 +8,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -43,17 +44,9 @@ func (c *controller) loop(ctx context.Context, g *errgroup.Group) error {
 	work.Calls = c.results
 	return work.Run(ctx, func(ctx context.Context, v *state.View) (time.Duration, error) {
 		c.scanServices(v)
-		wake := earliest(c.startAnalyses(ctx, g, v), c.startScaling(ctx, g, v))
+		wake := plan.Earlier(c.startAnalyses(ctx, g, v), c.startScaling(ctx, g, v))
 		return periodic.Left(c.Now().Log, wake), nil
 	})
-}
-
-// earliest returns the earlier of two times, where zero means never.
-func earliest(a, b time.Time) time.Time {
-	if a.IsZero() || (!b.IsZero() && b.Before(a)) {
-		return b
-	}
-	return a
 }
 
 // scanServices updates the sets of analyzed and autoscaled services.

@@ -100,19 +100,11 @@ func sealed(v *state.View, key *seal.Key, as string, to map[string]string) (*sta
 	return facts, nil
 }
 
-// Write writes a backup to w, encrypted to a person's public key: the facts, which SealTo gave, and the blobs that are named, which read opens. Where it fails, what was
-// written is no backup, as Read will say.
-func Write(w io.Writer, to string, h Header, facts *state.State, blobs []string, read func(digest string) ([]byte, error)) error {
-	return WriteFrom(w, to, h, facts, blobs, func(digest string) (io.ReadCloser, error) {
-		data, err := read(digest)
-		return io.NopCloser(bytes.NewReader(data)), err
-	})
-}
-
 // OpenBlob opens a blob for reading. It may be called more than once for a digest.
 type OpenBlob func(digest string) (io.ReadCloser, error)
 
-// WriteFrom is like Write, but streams blobs instead of holding them in memory.
+// WriteFrom writes a backup to w, encrypted to an operator's public key: the state from [SealFor], and the named blobs,
+// which it streams. After a failure, [Read] rejects what was written.
 func WriteFrom(w io.Writer, to string, h Header, facts *state.State, blobs []string, open OpenBlob) error {
 	h.Format = Format
 	out, err := seal.EncryptTo(w, to)

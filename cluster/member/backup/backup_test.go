@@ -58,8 +58,8 @@ func newMade(t testing.TB) made {
 		digests = append(digests, blob.Digest(data))
 	}
 	var b bytes.Buffer
-	fatal(Write(&b, m.person.Public(), Header{Version: "1.2.3", Made: time.Unix(2, 0).UTC(), Cluster: "c-1", Node: "alpha", Index: 7}, out, digests,
-		func(digest string) ([]byte, error) { return m.blobs[digest], nil }))
+	fatal(WriteFrom(&b, m.person.Public(), Header{Version: "1.2.3", Made: time.Unix(2, 0).UTC(), Cluster: "c-1", Node: "alpha", Index: 7}, out, digests,
+		func(digest string) (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(m.blobs[digest])), nil }))
 	m.file = b.Bytes()
 	r, err := m.person.Decrypt(bytes.NewReader(m.file))
 	fatal(err)

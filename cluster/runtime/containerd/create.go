@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/containerd/containerd/api/services/tasks/v1"
-	"github.com/containerd/containerd/api/types/runc/options"
 	tasktypes "github.com/containerd/containerd/api/types/task"
 	"github.com/containerd/containerd/v2/core/containers"
 	"github.com/containerd/containerd/v2/core/mount"
@@ -90,11 +89,6 @@ func (r *Runtime) create(ctx context.Context, spec *runtime.ContainerSpec, img *
 		return false, fmt.Errorf("encode the spec of %s: %w", spec.ID, err)
 	}
 	runtime := containers.RuntimeInfo{Name: firstOf(spec.Spec.Runtime, runtimeName)}
-	if runtime.Name == runtimeName && r.o.RuntimeBinary != "" {
-		if runtime.Options, err = typeurl.MarshalAny(&options.Options{BinaryName: r.o.RuntimeBinary}); err != nil {
-			return false, fmt.Errorf("encode the options of runc: %w", err)
-		}
-	}
 	labels := map[string]string{
 		managedLabel: "true", imageLabel: spec.Image, digestLabel: spec.Digest, cgroupLabel: spec.Cgroup,
 		commandLabel: clip.Bytes(oci.Process.Args[0], 512), limitsLabel: spec.Spec.Resources.Live(),

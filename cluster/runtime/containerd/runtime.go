@@ -48,11 +48,10 @@ type Options struct {
 	Namespace string
 	// CgroupParent is the parent cgroup of containers that specify none; default "/" plus the namespace. RemoveAll
 	// removes it.
-	CgroupParent  string
-	Snapshotter   string // default overlayfs
-	RuntimeBinary string // runc's path or name; default: what containerd finds
-	StateDir      string // for what is gone after a reboot; default /run/gitopsd and the namespace
-	KeeperPath    string // absolute path of the static gitops-keeper binary; default: beside the running program
+	CgroupParent string
+	Snapshotter  string // default overlayfs
+	StateDir     string // for what is gone after a reboot; default /run/gitopsd and the namespace
+	KeeperPath   string // absolute path of the static gitops-keeper binary; default: beside the running program
 	// Guest means that another process is the agent of this namespace. Apparent leftovers may be its work in progress,
 	// and are not removed.
 	Guest bool

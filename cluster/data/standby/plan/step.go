@@ -74,9 +74,7 @@ func (p *planner) hasPassed(at time.Time) bool {
 	if !p.now.Log.Before(at) {
 		return true
 	}
-	if p.wake.IsZero() || at.Before(p.wake) {
-		p.wake = at
-	}
+	p.wake = plan.Earlier(p.wake, at)
 	return false
 }
 
