@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/answers"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
@@ -15,6 +16,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/operate"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
+	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -32,6 +34,9 @@ func (s *serviceRun) applyHolds(svc *state.Service, target *manifest.Service, it
 	}
 	if len(holds) == 0 {
 		return false
+	}
+	if svc.Hold != state.HoldStopped && !deployment.HasEnded(&s.next) && s.hasTriedTarget(svc) {
+		svc.InterruptedAt = s.now.Log
 	}
 	svc.Hold = state.HoldStopped
 	cause := plan.CausePerson
@@ -69,6 +74,12 @@ func (s *serviceRun) applyHolds(svc *state.Service, target *manifest.Service, it
 		}
 	}
 	return true
+}
+
+// hasTriedTarget reports whether the rollout of a service has created a task, or has stalled without one.
+func (s *serviceRun) hasTriedTarget(svc *state.Service) bool {
+	isOfTarget := func(t rollout.Task) bool { return t.Spec == svc.Target }
+	return svc.Step == state.StepPaused || slices.ContainsFunc(deployment.TasksOf(s.v, s.key), isOfTarget)
 }
 
 // resumeStarted opens a deployment again that has ended without a stopped service, once that is to start. The update
@@ -110,6 +121,7 @@ func (s *serviceRun) resumeAfterHold(svc *state.Service, target *manifest.Servic
 		}
 	}
 	svc.Hold = state.HoldResuming
+	svc.InterruptedAt = time.Time{}
 	if len(returned) >= nodes.Desired(s.v, s.name, s.ix.entry(svc.Target)) {
 		svc.Hold, svc.StoppedOn = "", nil
 	}

@@ -38,25 +38,32 @@ func (s *serviceRun) prepareJob(svc *state.Service) {
 	}
 }
 
-// completedBefore reports whether a pinned stack returns to a job spec that has already completed.
-// That job does not run again: it may not understand newer data, and it would delay its dependents'
-// rollback.
+// completedBefore reports whether a pinned stack returns to a job that has already completed, perhaps with other
+// secrets. That job does not run again: it may not understand newer data, and it would delay its dependents' rollback.
 func (s *serviceRun) completedBefore(svc state.Service, want string) bool {
+	stack := &s.entry.Value
 	was, _ := s.spec(svc.Target)
 	next, _ := s.spec(want)
-	if !s.entry.Value.IsRollback() || !deployment.IsOneTimeJob(next) || !deployment.IsOneTimeJob(was) {
+	if !stack.IsRollback() || !deployment.IsOneTimeJob(next) || !deployment.IsOneTimeJob(was) {
 		return false
 	}
-	for _, t := range s.v.TasksOf(s.key) {
-		if t.Value.Spec == want {
-			did, failed := s.lastRun(s.key, want)
-			return did && !failed
+	isSameJob := func(hash string, revision manifest.Revision) bool {
+		old := *s.v.ServiceSpec(hash)
+		if revision == stack.Applied.Revision { // new secrets give the release of a hook another hash
+			old.Release = next.Release
 		}
+		return deployment.IsOneTimeJob(&old) && deployment.ChangeOf(&old, next)&^deployment.NewValues == 0
 	}
-	// The runs are no longer retained. A Deployed release completed all jobs except the failure
-	// hook.
-	return !s.isFailureHook(s.service) && slices.ContainsFunc(s.entry.Value.History, func(o state.Outcome) bool {
-		return o.Kind == state.Deployed && o.Release == s.entry.Value.Applied.Release
+	isRetained := false
+	for _, t := range s.v.TasksOf(s.key) {
+		if completed, _ := s.lastRun(s.key, t.Value.Spec); completed && isSameJob(t.Value.Spec, t.Value.Revision) {
+			return true
+		}
+		isRetained = isRetained || t.Value.Spec == want
+	}
+	// The runs are no longer retained. A release that worked has completed all jobs except the failure hook.
+	return !isRetained && !s.isFailureHook(s.service) && slices.ContainsFunc(stack.History, func(o state.Outcome) bool {
+		return isSameJob(lookup.ReleaseByHash(s.v, o.WorkingRelease()).Services[s.service], o.Revision)
 	})
 }
 

@@ -42,6 +42,9 @@ func (s *stackRun) collectResults() (r serviceResults) {
 	}
 	for _, name := range s.names {
 		if deployment.IsStopped(s.v, s.name, name) && s.dry == nil { // see resumeStarted
+			if svc := s.plannedService(name); s.hasJustFailed(name) && !svc.Along {
+				r.rolledBack = cmp.Or(r.rolledBack, new(s.progressOf(name)).attribute(svc.Reason))
+			}
 			continue
 		}
 		if r.add(s.progressOf(name)); r.pending {
@@ -158,9 +161,13 @@ func (s *stackRun) updateOutcome(routes *answers.Result) {
 	}
 }
 
-// lacksEvidence reports whether a deployment only seems to work: its services are stopped for an operation, so nothing
-// can fail, or it has stalled and is between two crashes.
+// lacksEvidence reports whether a deployment only seems to work: its services are stopped, so nothing can fail, or it
+// has stalled and is between two crashes.
 func (s *stackRun) lacksEvidence() bool {
+	awaitsStart := func(name string) bool { return deployment.AwaitsStart(s.v, &s.next, name, s.plannedService(name)) }
+	if slices.ContainsFunc(s.names, awaitsStart) {
+		return true
+	}
 	if s.next.Outcome.Kind != state.Stalled {
 		return s.next.Pinned == nil && deployment.IsRollingBackData(s.v, s.name)
 	}

@@ -128,7 +128,7 @@ func (s *serviceRun) rollbackTrigger(spec string) string {
 		}
 		want := s.release.Services[name]
 		failed := svc.Target == want && deployment.HasFailed(svc)
-		if !svc.Along && (svc.Bad == want || failed) {
+		if !svc.Along && (svc.Bad == want || failed) || slices.Contains(s.rejectedServices(), name) {
 			return name
 		}
 	}

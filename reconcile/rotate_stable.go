@@ -312,8 +312,7 @@ func (s *stackRun) withRotations(r serviceResults) serviceResults {
 }
 
 // rotateStableRelease stores the stable release again with the secrets that have just proven to work in a stable spec.
-// Its jobs stay as they are, because a rollback would run a changed one. It reports whether it did, which leaves the
-// outcome to the next plan.
+// It reports whether it did, which leaves the outcome to the next plan.
 func (s *stackRun) rotateStableRelease() bool {
 	rotations := map[string]rotation{}
 	for _, name := range s.names {
@@ -331,11 +330,9 @@ func (s *stackRun) rotateStableRelease() bool {
 	stable := *lookup.Release(s.v, s.next.Stable)
 	stable.Services = maps.Clone(stable.Services)
 	for _, name := range stable.Names() {
-		if !s.v.ServiceSpec(stable.Services[name]).Job() {
-			hash, item := s.storeRotated(stable.Services[name], rotations)
-			stable.Services[name] = hash
-			s.relocations = append(s.relocations, item...)
-		}
+		hash, item := s.storeRotated(stable.Services[name], rotations)
+		stable.Services[name] = hash
+		s.relocations = append(s.relocations, item...)
 	}
 	stable.Stack.Secrets = slices.Clone(stable.Stack.Secrets)
 	for i, secret := range stable.Stack.Secrets {

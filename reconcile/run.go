@@ -118,6 +118,8 @@ type stackRun struct {
 	services      map[string]*state.Service
 	outgoingCache []evictionCandidate // see outgoingTasks
 
+	rejected *[]string // see rejectedServices; set on first use
+
 	tie   ties.Verdict
 	turns map[string]turn // of the services that wait; see findTurns
 

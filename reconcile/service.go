@@ -191,7 +191,7 @@ func (s *serviceDraft) storeService() {
 func (s *serviceRun) selectTarget(svc *state.Service, known bool, want string) bool {
 	held := deployment.PolicyDenial(&s.next).ID != "" || s.awaitsTurn(svc, want)
 	returning := svc.Removing || (known && change.WasHandedOver(svc))
-	if svc.Along && s.rollbackTrigger(want) == "" {
+	if svc.Along && s.rollbackTrigger(want) == "" && len(s.rejectedPeers()) == 0 {
 		rollout.Retry(svc)
 		s.next.Back = nil // a new failure gets its own reason
 	}

@@ -101,7 +101,9 @@ func (s *serviceDraft) checkData() {
 	s.exclusion = data.ExclusionOf(s.v, s.declarations, s.target, s.slots).Scope
 }
 
-func (s *serviceDraft) joinRollback() bool { return s.rollBackWithOthers(s.svc) }
+func (s *serviceDraft) joinRollback() bool {
+	return s.rollBackWithPeers() || s.rollBackWithOthers(s.svc)
+}
 
 // stepRollout runs the rollout state machine once.
 func (s *serviceDraft) stepRollout() {

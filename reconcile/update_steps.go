@@ -7,7 +7,9 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/images"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
+	"github.com/gitopsd/gitopsd/reconcile/sites"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -26,6 +28,8 @@ type steppedUpdate struct {
 	wasRolling, wasInSteps bool
 	// hasCanaryValue is set if a value that the stable spec lacks was set with --canary.
 	hasCanaryValue bool
+	// hasNeverWorked is set if no deployment with the service has succeeded, and clients get errors from it.
+	hasNeverWorked bool
 }
 
 // stepRules are checked in order, and the first that applies decides. Any other update, such as that of a commit or a
@@ -35,6 +39,7 @@ var stepRules = []struct {
 	apply   func(*steppedUpdate, *state.Service)
 }{
 	{(*steppedUpdate).isRollback, (*steppedUpdate).skipSteps},
+	{(*steppedUpdate).repairsFirstVersion, (*steppedUpdate).skipSteps},
 	{(*steppedUpdate).hasOnlyNewValues, (*steppedUpdate).skipAndReview},
 	{(*steppedUpdate).isPlainRefresh, (*steppedUpdate).skipSteps},
 	{(*steppedUpdate).followsSkippedSteps, (*steppedUpdate).skipSteps},
@@ -42,6 +47,8 @@ var stepRules = []struct {
 }
 
 func (u *steppedUpdate) isRollback() bool { return u.stack.IsRollback() }
+
+func (u *steppedUpdate) repairsFirstVersion() bool { return u.hasNeverWorked }
 
 func (u *steppedUpdate) hasOnlyNewValues() bool {
 	return u.sinceStable == deployment.NewValues && !u.hasCanaryValue
@@ -136,6 +143,9 @@ func (s *serviceRun) selectSteps(svc, before *state.Service) {
 	u.hasCanaryValue = slices.ContainsFunc(deployment.NewValuesOf(s.v, &s.next, stable, next), func(n deployment.NewValue) bool {
 		return n.IsCanary
 	})
+	isFailing := func(site state.Site) bool { return site.Service == s.service && site.Grade == state.SiteFailing }
+	u.hasNeverWorked = lookup.Release(s.v, deployment.LastWorking(&s.next)).Services[s.service] == "" &&
+		slices.ContainsFunc(sites.Of(s.v, s.name), isFailing)
 	for _, rule := range stepRules {
 		if rule.applies(&u) {
 			rule.apply(&u, svc)

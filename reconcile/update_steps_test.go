@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/images"
+	"github.com/gitopsd/gitopsd/reconcile/sites"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -336,4 +337,12 @@ func TestRefreshDuringKeepSkipsTheSteps(t *testing.T) {
 	r.refresh("", "v2")
 	r.expect("")
 	r.expectVersions("3 v2/1")
+}
+
+func TestFirstVersionThatNeverAnsweredGetsNoCanary(t *testing.T) {
+	const stack = "shop\n  web on-80:1 replicas=2 route=80 canary=1,promote"
+	r := newReleaseWorld(t, "")
+	r.checker = &sites.Checker{}
+	r.deploy(stack+" env.ANSWER=500", "shop Stalled")
+	r.deploy(stack, "")
 }

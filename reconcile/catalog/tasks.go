@@ -45,6 +45,7 @@ const (
 	SecretStoreToken    = "secret-store.token"
 	SecretMissing       = "secret.missing"
 	ServiceDown         = "service.down"
+	ServiceRolledBack   = "service.rolledback"
 	ServiceStopped      = "service.stopped"
 	TaskAttempts        = "task.attempts"
 	TaskCheckIgnored    = "task.check-ignored"
@@ -128,6 +129,7 @@ var taskRows = map[string]Row{
 	SecretStoreToken:           {Alert: Usual},
 	SecretMissing:              {Alert: Usual},
 	ServiceDown:                {Alert: Usual},
+	ServiceRolledBack:          {Alert: Pause, Fault: FaultChange, EndedBy: ByCommit},
 	ServiceStopped:             {Alert: Stop},
 	TaskAttempts:               {Alert: Usual, Fault: FaultChange, EndedBy: ByCommit, next: seeLogs},
 	TaskCheckIgnored:           {Alert: Silent},

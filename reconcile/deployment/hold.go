@@ -62,3 +62,14 @@ func IsStopped(v *state.View, stack, service string) bool {
 	_, isStoppedLocally := v.LocalHold(stack, service)
 	return isHeld && hold.Value.Covers(service) || isStoppedLocally
 }
+
+// AwaitsStart reports whether a user has stopped a service during its part in the stack's deployment. That has not shown
+// that it works, and so cannot succeed until the service is started. A service that was stopped before is left out.
+func AwaitsStart(v *state.View, s *state.Stack, service string, svc *state.Service) bool {
+	if !svc.InterruptedAt.After(s.Outcome.Started) || HasEnded(s) || WentBack(*s) {
+		return false
+	}
+	isNew := svc.Target != lookup.Release(v, s.Stable).Services[service] && !v.ServiceSpec(svc.Target).Job()
+	isAwaited := svc.Bad == "" && !IsFailureHook(lookup.Release(v, s.Applied), service)
+	return isAwaited && (isNew || svc.Step != state.StepDone) && IsStopped(v, s.Name, service)
+}

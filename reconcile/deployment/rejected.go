@@ -30,7 +30,7 @@ func RejectionOf(v *state.View, s *state.Stack, name string, svc *state.Service)
 	}
 	release := lookup.Release(v, s.Applied)
 	want := release.Services[name]
-	if want == "" || svc.Bad == want || release.Stack.RollbackStack || PolicyDenial(s).ID != "" {
+	if want == "" || svc.Bad == want || PolicyDenial(s).ID != "" || svc.Along && len(RejectedServices(v, s)) == 0 {
 		return RejectionEnds
 	}
 	rejected := v.ServiceSpec(svc.Bad)
@@ -44,9 +44,10 @@ func RejectionOf(v *state.View, s *state.Stack, name string, svc *state.Service)
 	hasNewCount, hasNewValues, hasOthers := classifyChanges(rejected, next)
 	_, lacksValues, lacksOthers := classifyChanges(serving, next)
 	isAborted := svc.Reason.ID == catalog.RolloutAborted || svc.BadReason.ID == catalog.RolloutAborted
+	mayValuesFix := hasNewValues && !isAborted && !svc.Along
 	keepsChange := lacksOthers || lacksValues && !hasNewValues
 	switch {
-	case hasOthers || !hasNewCount && !hasNewValues || hasNewValues && !isAborted || !keepsChange || next.Job():
+	case hasOthers || !hasNewCount && !hasNewValues || mayValuesFix || !keepsChange || next.Job():
 		return RejectionEnds
 	case !hasNewCount:
 		return RejectionStays
@@ -56,6 +57,20 @@ func RejectionOf(v *state.View, s *state.Stack, name string, svc *state.Service)
 		return RejectionStays
 	}
 	return RejectionScales
+}
+
+// RejectedServices returns those whose own update was aborted or rolled back, and stays out of the applied release.
+func RejectedServices(v *state.View, s *state.Stack) (names []string) {
+	for key, e := range v.Services.Below(s.Name + "/") {
+		name, svc := key[len(s.Name)+1:], &e.Value
+		if svc.Bad == "" || svc.Along {
+			continue
+		}
+		if svc.Bad == lookup.Release(v, s.Applied).Services[name] || RejectionOf(v, s, name, svc) >= RejectionStays {
+			names = append(names, name)
+		}
+	}
+	return names
 }
 
 // classifyChanges reports whether two specs differ in their counts, their values, and anything else.

@@ -20,6 +20,18 @@ func WentBack(s state.Stack) bool { return s.Pinned != nil && s.Pinned.ID == cat
 // IsOpen reports whether a deployment of the stack is in progress.
 func IsOpen(s *state.Stack) bool { return s.Applied != nil && s.Outcome.Kind == "" }
 
+// HasEnded reports whether the deployment of a stack has its final result. A stalled one may still continue.
+func HasEnded(s *state.Stack) bool { return s.Outcome.Kind != "" && s.Outcome.Kind != state.Stalled }
+
+// LastWorking returns the stable release, or what a partial rollback has left running since. It is nil if there is none.
+func LastWorking(s *state.Stack) *state.Applied {
+	at := slices.IndexFunc(s.History, func(o state.Outcome) bool { return o.WorkingRelease() != "" })
+	if at >= 0 && s.History[at].Kind == state.RolledBack && s.Outcome.Kind != state.Deployed {
+		return &state.Applied{Revision: s.History[at].Revision, Release: s.History[at].Working}
+	}
+	return s.Stable
+}
+
 // HasBegun reports whether an open deployment has changed anything, or continues one that has.
 func HasBegun(v *state.View, s *state.Stack) bool {
 	isChanged := func(svc *state.Service) bool { return svc.Removing || !svc.Started.Before(s.Outcome.Started) }

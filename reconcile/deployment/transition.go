@@ -96,12 +96,14 @@ func isSeparateDeployment(last, next state.Outcome) bool {
 // archiveOutcome adds the current outcome to the history.
 func archiveOutcome(s *state.Stack, next state.Outcome) {
 	last := s.Outcome
+	// A return to the stable release may have other secrets than the deployment that made it stable.
 	isRepeated := slices.ContainsFunc(s.History, func(o state.Outcome) bool {
-		return o.Revision == last.Revision && o.Release == last.Release
+		isSameChange := o.Release == last.Release || last.Trigger.Kind == ""
+		return o.Kind == state.Deployed && o.Revision == last.Revision && isSameChange
 	})
 	switch {
 	case isUnanswered(last.Reason): // it never served
-	case stalledByOutage(s), isStableStalled(s) && !isRepeated: // for example, a manual job run failed
+	case isStableStalled(s) && !isRepeated: // for example, a node was lost, or a manual job run failed
 		Transition(&last, Result{Kind: state.Deployed}, last.Ended)
 	case last.Kind == "":
 		why := plan.Reasonf(catalog.ReasonRevision, "superseded by %s before it was ready", next.Change())
@@ -109,8 +111,8 @@ func archiveOutcome(s *state.Stack, next state.Outcome) {
 	}
 	s.History = append([]state.Outcome{last}, s.History...)
 	if oldest := state.KeepHistory; len(s.History) > oldest {
-		if s.History[oldest].Release == next.Release { // completedBefore needs this entry
-			oldest--
+		if o := s.History[oldest]; o.Release == next.Release || o.Kind == state.Deployed && o.Revision == next.Revision {
+			oldest-- // a rollback needs this entry for its jobs and its own result
 		}
 		s.History = slices.Delete(s.History, oldest, oldest+1)
 	}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/images"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/retry"
 	"github.com/gitopsd/gitopsd/reconcile/internal/subnets"
@@ -60,13 +61,13 @@ func withLeftOut(after *state.View, accepted plan.Step, steps []plan.Step) (out 
 // staysRolledBack reports whether a service has a failed change that is not retried, or went back with one that has.
 func staysRolledBack(v *state.View, stack *state.Stack, name string, retried []string) bool {
 	release := lookup.Release(v, stack.Applied)
+	rejected := deployment.RejectedServices(v, stack)
 	causes := []string{name}
 	if lookup.Service(v, state.ServiceKey(stack.Name, name)).Along {
-		causes = lookup.WithDependencies(v, release, name)
+		causes = slices.Concat(lookup.WithDependencies(v, release, name), images.MovingWith(v, stack, name))
 	}
 	return slices.ContainsFunc(causes, func(cause string) bool {
-		svc := lookup.Service(v, state.ServiceKey(stack.Name, cause))
-		return svc.Bad != "" && svc.Bad == release.Services[cause] && !svc.Along && !slices.Contains(retried, cause)
+		return slices.Contains(rejected, cause) && !slices.Contains(retried, cause)
 	})
 }
 

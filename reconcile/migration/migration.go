@@ -98,15 +98,23 @@ func mayHaveRun(v *state.View, t state.Task) bool {
 }
 
 func ranNewImageOnFiles(v *state.View, t state.Task, old oldVersion) bool {
-	spec := v.ServiceSpec(t.Spec)
-	isNew := func(m data.Mount) bool { return hasNewImage(v, t, spec.Container(m.Container), old) }
-	return mayHaveRun(v, t) && !data.IsPlainProxy(spec) && slices.ContainsFunc(ownFiles(v, &t, spec), isNew)
+	return mayHaveRun(v, t) && hasNewImageOnFiles(v, t, old)
 }
 
 func ranNewImageOnDatabase(v *state.View, t state.Task, old oldVersion) bool {
+	return mayHaveRun(v, t) && hasNewImageOnDatabase(v, t, old)
+}
+
+func hasNewImageOnFiles(v *state.View, t state.Task, old oldVersion) bool {
+	spec := v.ServiceSpec(t.Spec)
+	isNew := func(m data.Mount) bool { return hasNewImage(v, t, spec.Container(m.Container), old) }
+	return !data.IsPlainProxy(spec) && slices.ContainsFunc(ownFiles(v, &t, spec), isNew)
+}
+
+func hasNewImageOnDatabase(v *state.View, t state.Task, old oldVersion) bool {
 	spec := v.ServiceSpec(t.Spec)
 	wasUsed := func(key string) bool { return slices.Contains(DatabasesOf(v, old.stack, v.ServiceSpec(old.hash)), key) }
-	return mayHaveRun(v, t) && hasNewImage(v, t, spec.Main(), old) && slices.ContainsFunc(OwnDatabases(v, t.Stack, spec), wasUsed)
+	return hasNewImage(v, t, spec.Main(), old) && slices.ContainsFunc(OwnDatabases(v, t.Stack, spec), wasUsed)
 }
 
 // ownFiles returns the mounts of a task whose data a new image may migrate.
@@ -236,6 +244,24 @@ func MustNotDowngrade(v *state.View, key string, svc *state.Service, target *man
 	}
 	return svc.Reason.ID == catalog.RolloutMigrating || MayHaveMigrated(v, key, svc) ||
 		MigratingData(v, svc, []rollout.Slot{{Tasks: deployment.TasksOf(v, key)}}) != ""
+}
+
+// MayNeedRestore reports whether an old spec of a service must not start on its data as it is. Unlike [MustNotDowngrade],
+// it also counts the spec of a finished rollout, and tasks that may start at any moment.
+func MayNeedRestore(v *state.View, key string, svc *state.Service, oldHash string) bool {
+	old := oldVersion{lookup.StackName(key), oldHash}
+	isAtRisk := func(t state.Task) bool {
+		return t.Spec != oldHash && (hasNewImageOnFiles(v, t, old) || hasNewImageOnDatabase(v, t, old))
+	}
+	for _, e := range v.TasksOf(key) {
+		t := e.Value
+		if mayRun := t.Desired == state.DesiredRun || t.IsAuthorized || mayHaveRun(v, t); mayRun && isAtRisk(t) {
+			return true
+		}
+	}
+	target := v.ServiceSpec(svc.Target)
+	finished := state.Task{Stack: old.stack, Service: target.Name, Spec: svc.Stable}
+	return svc.Stable != "" && isAtRisk(finished) || MustNotDowngrade(v, key, svc, target)
 }
 
 // ExplainPause adds the context to the reason of a paused rollout. The way back depends on what clients get at the time

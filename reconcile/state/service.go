@@ -123,6 +123,8 @@ type Service struct {
 	// HasServed is set once a service that may be a worker has listened on or exposed a port, had a site, or passed the health
 	// check of its image. Until then, that check decides nothing.
 	HasServed bool `json:"served,omitempty" since:"15"`
+	// InterruptedAt is the log time at which a hold stopped it after its part in an unfinished deployment had begun.
+	InterruptedAt time.Time `json:"interruptedAt,omitzero" since:"15"`
 }
 
 // Review is the analysis of a service that has got new values without its steps. Its lists have the metrics of all steps.
@@ -175,7 +177,8 @@ func (s *Service) Equal(o *Service) bool {
 		s.WaivedCheck == o.WaivedCheck && slices.Equal(s.AcceptedPorts, o.AcceptedPorts) && s.MayMigrate == o.MayMigrate &&
 		s.SkipsSteps == o.SkipsSteps && s.FormerStable == o.FormerStable && s.Placed == o.Placed &&
 		s.FailedStable == o.FailedStable && equalPointees(s.Review, o.Review) && s.LastDownSeconds == o.LastDownSeconds &&
-		slices.Equal(s.Sharers, o.Sharers) && s.IsUndone == o.IsUndone && s.HasServed == o.HasServed
+		slices.Equal(s.Sharers, o.Sharers) && s.IsUndone == o.IsUndone && s.HasServed == o.HasServed &&
+		s.InterruptedAt.Equal(o.InterruptedAt)
 }
 
 // IsAsleep reports whether the service is scaled to zero until its next request. A new target wakes it, so that the

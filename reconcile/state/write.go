@@ -90,6 +90,7 @@ func (w writer) service(s *Service) writer {
 		w = w.key("sharers").value(s.Sharers)
 	}
 	w = w.valueIfSet("undone", s.IsUndone, true).valueIfSet("served", s.HasServed, true)
+	w = w.timeIfSet("interruptedAt", s.InterruptedAt)
 	return append(w, '}')
 }
 

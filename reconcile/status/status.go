@@ -166,6 +166,8 @@ type ServiceStatus struct {
 	DownSince time.Time `json:"downSince,omitzero"`
 	// IsUndoneEarlier is set if an earlier deployment than the stack's last one has ended without its update.
 	IsUndoneEarlier bool `json:"undoneEarlier,omitempty"`
+	// HasJustFailed is set if its update has failed or was aborted, and the stack's deployment has yet to end.
+	HasJustFailed bool `json:"-"`
 }
 
 // ScaleStatus is the autoscaling status of a service.
@@ -225,6 +227,7 @@ func OfStack(v *state.View, name string) (StackStatus, bool) {
 		st.StillNew = findStillNew(v, s, rel)
 	}
 	st.addServices(v, s, rel)
+	st.addFailedServices(v, s, rel)
 	st.addHealth(v, s, rel)
 	st.addSync(v, s, &src.Value)
 	st.addNetworks(v, s)

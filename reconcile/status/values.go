@@ -103,6 +103,9 @@ func (st *StackStatus) adviseOnOldValues(v *state.View, s *state.Stack, key stri
 	case s.Wanted.IsHeld() || s.Waits != nil && s.Waits.ID == catalog.StackApproval:
 		return "review `gitopsctl plan`, then run `" + deployment.ApproveCommand(s.Name, s.Wanted.Revision) + "`"
 	case svc.Halted != nil || rollout.Canary(*svc, target) && svc.Step != state.StepPaused:
+		if failed := st.describeFailedServices(); failed != "" {
+			return failed + ", so push a fix, or run `gitopsctl promote " + key + "` anyway"
+		}
 		return "run `gitopsctl promote " + key + "`"
 	case target.Partition > 0 && svc.Step == state.StepDone:
 		return "lower the partition"

@@ -105,6 +105,8 @@ type Service struct {
 	ContainerFiles ContainerFiles `json:"containerFiles,omitempty" since:"7"`
 	// SkipsCheckpoints keeps nodes from copying its data for a new image (x-gitops: rollout: checkpoint: false).
 	SkipsCheckpoints bool `json:"skipsCheckpoints,omitzero" since:"10"`
+	// RollsBackAlone keeps it out of the rollbacks of services with the same image (x-gitops: rollback: service).
+	RollsBackAlone bool `json:"rollsBackAlone,omitzero" since:"15"`
 	// KeepUnhealthy leaves a task running when it turns unhealthy (x-gitops: restartUnhealthy: false).
 	KeepUnhealthy bool `json:"keepUnhealthy,omitzero"`
 	// RestartUnhealthy restarts a task for the health check of its image too (x-gitops: restartUnhealthy: true).

@@ -46,6 +46,7 @@ var endRules = []struct {
 	{"another stack may repair its site", (*facts).awaitsOtherStack, nil},
 	{"rolled back as a whole", (*facts).wentBack, (*facts).endWentBack},
 	{"not applied", func(f *facts) bool { return !f.isApplied() }, (*facts).endHeld},
+	{"stopped while rolling out", (*facts).awaitsStart, (*facts).endStopped},
 	{"rolling out", func(f *facts) bool { return f.Outcome.Kind == "" }, (*facts).countRollout},
 	{"replacing its tasks", (*facts).isReplacingTasks, nil},
 	{"ended", func(*facts) bool { return true }, (*facts).endWithOutcome},
@@ -173,6 +174,24 @@ func (f *facts) awaitsOtherStack() bool {
 // isReplacingTasks reports whether the outcome is that of tasks which a restart or new credentials are replacing.
 func (f *facts) isReplacingTasks() bool {
 	return f.Outcome.Kind == state.Deployed && (isRestarting(f.view, f.Name) || slices.ContainsFunc(f.status.Services, isRotating))
+}
+
+// awaitsStart reports whether only services that a user has stopped keep the deployment open.
+func (f *facts) awaitsStart() bool {
+	return f.Outcome.Kind == "" && !slices.ContainsFunc(f.status.Services, isRollingOut) &&
+		slices.ContainsFunc(f.status.Services, f.isInterrupted)
+}
+
+func (f *facts) isInterrupted(st status.ServiceStatus) bool {
+	svc, _ := f.view.Services.Get(state.ServiceKey(f.Name, st.Name))
+	return deployment.AwaitsStart(f.view, &f.Stack, st.Name, &svc.Value)
+}
+
+func (f *facts) endStopped(p *Progress) {
+	name := f.status.Services[slices.IndexFunc(f.status.Services, f.isInterrupted)].Name
+	p.End = EndSuspended
+	p.Reason = state.Reason{ID: catalog.ServiceStopped, Message: name + " was stopped before its update had finished"}.
+		Advise("run `gitopsctl start %s` to continue", f.Name)
 }
 
 func (f *facts) endWithSource(p *Progress) {

@@ -55,6 +55,8 @@ func stackConcerns(s *status.StackStatus, sources []Source) []Concern {
 		if c, ok := serviceConcern(s, &svc); ok {
 			r.out = append(r.out, c)
 			r.stated = append(r.stated, svc.Reason)
+		} else if svc.HasJustFailed && s.Outcome.Kind == "" {
+			r.addServiceRollback(&svc)
 		}
 	}
 	r.out = append(r.out, siteConcerns(s)...)
@@ -200,6 +202,27 @@ func (r *stackReport) addRollback(why state.Reason) {
 	if why.ID == catalog.RolloutRollingBack || r.Outcome.Trigger.IsValue() { // no commit corrects a stored value
 		c.Severity = SeverityError
 	}
+}
+
+// addServiceRollback reports a failed service before its deployment ends. The outcome is sent instead, unless a canary
+// delays that.
+func (r *stackReport) addServiceRollback(svc *status.ServiceStatus) {
+	key := state.ServiceKey(r.Name, svc.Name)
+	c := newStackConcern(ConcernRollback, key, SeverityWarning, svc.Reason)
+	isWaiting := func(other status.ServiceStatus) bool {
+		return other.Canary.ID != "" || other.Reason.Is(catalog.ClassStep)
+	}
+	hasFailedItself := svc.Reason.ID != catalog.RolloutAborted
+	if hasFailedItself && svc.Step == state.StepDone && slices.ContainsFunc(r.Services, isWaiting) {
+		c.Kind = ConcernDeployment
+		c.Reason = catalog.ServiceRolledBack
+		c.Severity = SeverityError
+	}
+	c.Title = key + " " + endings[EndRolledBack].headline
+	c.Task = svc.Reason.Task(r.Name)
+	c.Action = "push a fix, or run `gitopsctl rollback " + r.Name + "` to return the whole stack"
+	r.out = append(r.out, c)
+	r.stated = append(r.stated, svc.Reason)
 }
 
 func (r *stackReport) addEarlierRollback(why state.Reason) {

@@ -66,6 +66,7 @@ type Defaults struct {
 	Rollout     *Rollout
 	RolloutPos  manifest.Pos // set if the rollout comes from gitops.yaml
 	AccessRules map[string]*AccessRule
+	Rollback    string
 }
 
 // NewConverter returns a converter for a stack that has its name and files. doc may be nil.

@@ -18,7 +18,7 @@ type Stack struct {
 	Drift     string   `yaml:"drift" enum:"heal report" doc:"Correct drift or only report it. Default heal."`
 	Ignore    []string `yaml:"ignoreDrift" doc:"Fields whose drift is ignored, such as web.resources.memory."`
 	DataRoot  string   `yaml:"dataRoot" doc:"Absolute host directory for relative mounts that are data."`
-	Rollback  string   `yaml:"rollback" enum:"service stack" doc:"With stack, one failed service rolls back the whole stack. Default service."`
+	Rollback  string   `yaml:"rollback" enum:"service stack" doc:"With stack, one failed service rolls back the whole stack. With service, it rolls back alone. By default, services that share its new image follow."`
 
 	Quota    *Quota    `yaml:"quota" doc:"Limits for all tasks together. Tasks beyond the quota are not created."`
 	Approval string    `yaml:"approval" enum:"required" doc:"Require approval for each change."`
@@ -37,7 +37,7 @@ type Service struct {
 	Seed      []string `yaml:"seed" doc:"Sources of repository mounts to copy once into writable data. Later commits do not change the copy."`
 	Storage   string   `yaml:"storage" enum:"local shared" doc:"With shared, all nodes see the same data, so mounts do not pin tasks to a node. Default local."`
 	Init      bool     `yaml:"init" doc:"Run this sidecar to completion before the other containers of its task start."`
-	Rollback  string   `yaml:"rollback" enum:"service stack" doc:"With stack, any failed service rolls back the whole stack. Default service."`
+	Rollback  string   `yaml:"rollback" enum:"service stack" doc:"With stack, any failed service rolls back the whole stack. With service, it does not roll back together with services that share its image."`
 
 	UpdateInPlace []string `yaml:"updateInPlace" doc:"Sources of repository mounts whose files change in the running task, without a restart or a signal."`
 

@@ -94,6 +94,7 @@ func (c *Converter) applyRollout(s *manifest.Service, x *Rollout) {
 func (c *Converter) completeRollouts() {
 	for i := range c.Out.Services {
 		s := &c.Out.Services[i]
+		s.RollsBackAlone = cmp.Or(c.keysOf(s).Rollback, c.defaults.Rollback) == "service"
 		own := c.keysOf(s).Rollout
 		if c.defaultRollout != nil && (own == nil || own.Checkpoint == nil) {
 			s.SkipsCheckpoints = c.defaultRollout.SkipsCheckpoints

@@ -38,6 +38,7 @@ func (s Scope) Apply(c *extension.Converter, own *extension.Stack) {
 	s.applyHooks(c, own.Hooks)
 
 	defaults := extension.Defaults{Placement: s.placement(), Rollout: own.Rollout, AccessRules: own.AccessRules}
+	defaults.Rollback = cmp.Or(e.Rollback, own.Rollback)
 	if e.Rollout != nil {
 		defaults.Rollout, defaults.RolloutPos = e.Rollout, s.Pos()
 	}

@@ -70,7 +70,7 @@ type Stack struct {
 	Ignore    []string                   `yaml:"ignoreDrift" doc:"Fields whose drift is ignored, such as web.resources.memory."`
 	Policy    string                     `yaml:"policy" enum:"enforce warn off" doc:"Policy level. It can only be stricter than the operator's level."`
 	DataRoot  string                     `yaml:"dataRoot" doc:"Absolute host directory for relative mounts that are data."`
-	Rollback  string                     `yaml:"rollback" enum:"service stack" doc:"With stack, one failed service rolls back the whole stack. Default service."`
+	Rollback  string                     `yaml:"rollback" enum:"service stack" doc:"With stack, one failed service rolls back the whole stack. With service, it rolls back alone. By default, services that share its new image follow."`
 	Quota     *extension.Quota           `yaml:"quota" doc:"Limits for all tasks together. Tasks beyond the quota are not created."`
 	Approval  string                     `yaml:"approval" enum:"required" doc:"Require approval for each change."`
 	Windows   []*extension.Window        `yaml:"windows" doc:"Sync windows: when changes may start. They replace the default windows."`
