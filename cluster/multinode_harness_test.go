@@ -161,8 +161,6 @@ func (s *stock) Take(ctx context.Context, ref, digest, _ string, open func(conte
 	return runtime.Image{Ref: ref, Digest: digest}, nil
 }
 
-func (*stock) Prune(context.Context, []string, time.Time) ([]string, error) { return nil, nil }
-
 // machines counts those of this process. Each has an address of its own, so that one port does for all; the port keeps other processes apart.
 var (
 	machines  atomic.Int32

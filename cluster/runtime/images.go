@@ -46,9 +46,6 @@ type Images interface {
 	Platforms(ctx context.Context, ref string) ([]string, error)
 	// Import loads an OCI or docker archive and returns the references in it.
 	Import(ctx context.Context, r io.Reader) ([]string, error)
-	// Prune removes the pulled images that were recorded before that time, are not in keep and have no container.
-	// Imported images stay. It returns the names of the removed ones.
-	Prune(ctx context.Context, keep []string, before time.Time) ([]string, error)
 }
 
 // Peers provides images from the other nodes. Both methods honor their context, and return [ErrNotFound] if no node has

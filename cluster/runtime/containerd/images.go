@@ -619,33 +619,6 @@ func (f *imageFile) facts() runtime.ImageConfig {
 	return c
 }
 
-// Prune implements [runtime.Images].
-func (r *Runtime) Prune(ctx context.Context, keep []string, before time.Time) ([]string, error) {
-	ctx = r.in(ctx)
-	used, err := r.containerDigests(ctx)
-	if err != nil {
-		return nil, err
-	}
-	for _, d := range keep {
-		used[d] = true
-	}
-	list, err := r.client.ImageService().List(ctx)
-	if err != nil {
-		return nil, wrap(err, "list images")
-	}
-	for _, i := range list { // one retained name keeps all names of the same content
-		if i.Labels[importedLabel] != "" || !i.UpdatedAt.Before(before) {
-			used[i.Target.Digest.String()] = true
-		}
-	}
-	list = slices.DeleteFunc(list, func(i images.Image) bool { return used[i.Target.Digest.String()] })
-	var gone []string
-	for _, i := range list {
-		gone = append(gone, i.Name)
-	}
-	return gone, r.removeImages(ctx, list)
-}
-
 // removeImages removes image records. The last deletion waits until containerd has garbage-collected their content.
 func (r *Runtime) removeImages(ctx context.Context, list []images.Image) error {
 	list = slices.Clone(list)

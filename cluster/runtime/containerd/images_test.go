@@ -16,7 +16,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/containerd/containerd/v2/core/images"
 	"github.com/containerd/containerd/v2/pkg/archive/compression"
@@ -296,7 +295,7 @@ func TestImportRefusesWhatIsNoImage(t *testing.T) {
 	}
 }
 
-func TestPruneKeepsWhatIsUsed(t *testing.T) {
+func TestRemoveImageKeepsWhatIsUsed(t *testing.T) {
 	n := newNode(t)
 	_, host := registry.Start(t, registry.Options{Username: "robot", Password: password})
 	n.creds.files = []string{writeFile(t, fmt.Sprintf(`{"auths":{%q:{"auth":%q}}}`, host, base64.StdEncoding.EncodeToString([]byte("robot:"+password))))}
@@ -324,14 +323,12 @@ func TestPruneKeepsWhatIsUsed(t *testing.T) {
 			}
 		}
 	}
-	if gone, err := n.Prune(n.ctx, digests[:1], time.Now().Add(-time.Hour)); err != nil || len(gone) > 0 {
-		t.Errorf("what is young was removed: %q, %v", gone, err)
+	if isGone, err := n.RemoveImage(n.ctx, digests[1]); err != nil || isGone {
+		t.Errorf("the image of a container was removed: %v, %v", isGone, err)
 	}
 	here(true, true, true, true)
-	gone, err := n.Prune(n.ctx, digests[:1], time.Now())
-	n.must(err)
-	if len(gone) != 2 { // its tag and its digest
-		t.Errorf("removed %q", gone)
+	if isGone, err := n.RemoveImage(n.ctx, digests[2]); err != nil || !isGone {
+		t.Errorf("an unused image was kept: %v, %v", isGone, err)
 	}
 	here(true, true, false, true)
 	n.must(n.Remove(n.ctx, "app"))
