@@ -10,7 +10,6 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/cluster/member/memberops"
-	"github.com/gitopsd/gitopsd/cluster/status/verdict"
 	"github.com/gitopsd/gitopsd/cluster/store"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/plain/ctxtime"
@@ -91,7 +90,7 @@ func (n *Node) operateOnce(ctx context.Context, op api.Operation) (api.Result, e
 	if res, done := n.previousResult(op); done {
 		return res, nil
 	}
-	if err := checkDeployment(n.View(), op); err != nil {
+	if err := op.CheckPrecondition(n.View()); err != nil {
 		return api.Result{}, err
 	}
 	handle := n.handlerFor(op.Kind)
@@ -137,18 +136,6 @@ func (n *Node) dispatch(ctx context.Context, op api.Operation, handle feature.Ha
 
 func (l *leader) newRequest(op api.Operation) feature.Request {
 	return feature.Request{Operation: op, Leader: l, Write: l.write}
-}
-
-// checkDeployment refuses a step that was advised for an earlier deployment, as from a page that has been open for long.
-func checkDeployment(v *state.View, op api.Operation) error {
-	if op.Deployment == "" {
-		return nil
-	}
-	stack, _ := v.Stacks.Get(op.Stack)
-	if all := api.DeploymentsOf(stack.Value); len(all) == 0 || verdict.DeploymentID(&all[0].Outcome) != op.Deployment {
-		return api.Conflictf("%s has changed since this step was advised; see `gitopsctl status %[1]s`", op.Stack)
-	}
-	return nil
 }
 
 // previousResult returns the result of a request that was already applied. Token creation handles

@@ -36,7 +36,6 @@ func DashboardRoutes(clusterName string) []Route {
 		GetServiceConfig.Handle(serviceConfigOf),
 		GetExplanation.Handle(explanationOf),
 		GetStackDetail.Handle(stackDetailOf),
-		PlanRollback.Handle(planRollback),
 		PlanDrain.Handle(planDrain),
 	}
 }

@@ -59,6 +59,8 @@ type StackDetail struct {
 	CanResume bool `json:"canResume,omitempty"`
 	// Label is the result of [LabelOf].
 	Label string `json:"label,omitempty"`
+	// Preconditions has those of approve, resume, unpin and both kinds of rollback.
+	Preconditions Preconditions `json:"preconditions,omitempty"`
 }
 
 // ServiceDetail describes a service's volumes and rollout.
@@ -73,6 +75,10 @@ type ServiceDetail struct {
 	Operations []OperationKind `json:"operations,omitempty"`
 	// Actions are those of start, stop, restart and job.run that would have an effect now.
 	Actions []OperationKind `json:"actions,omitempty"`
+	// Paused is set if a user has paused the rollout. A promotion then resumes it, and ends no step.
+	Paused bool `json:"paused,omitempty"`
+	// Preconditions has those of promote and abort, during a rollout.
+	Preconditions Preconditions `json:"preconditions,omitempty"`
 }
 
 // RolloutStep is a canary step without the queries and commands of its analysis.
@@ -116,6 +122,7 @@ func stackDetailOf(_ context.Context, r Reader, q StackQuery) (StackDetail, erro
 		Label:        LabelOf(&stackStatus),
 		CanResume:    stack.Suspended != nil,
 	}
+	d.Preconditions = preconditionsOf(v, q.Stack, "", OpApprove, OpResume, OpUnpin, OpRollback, RollBackWithData.Kind)
 	for _, o := range stack.History {
 		if v.Releases.Has(o.WorkingRelease()) {
 			d.RollbackTargets = append(d.RollbackTargets, o.Revision.Commit)
@@ -131,6 +138,10 @@ func stackDetailOf(_ context.Context, r Reader, q StackQuery) (StackDetail, erro
 		detail := serviceDetailOf(v, e.Value)
 		detail.Operations = rolloutOperations(v, q.Stack, name, e.Value)
 		detail.Actions = serviceActions(v, q.Stack, name)
+		detail.Paused = e.Value.Halted != nil
+		if e.Value.Step != "" {
+			detail.Preconditions = preconditionsOf(v, q.Stack, name, OpPromote, OpAbort)
+		}
 		d.Details[name] = detail
 	}
 	wanted := state.Applied{Revision: stack.Wanted.Revision, Release: stack.Wanted.Release}
@@ -198,7 +209,7 @@ func mountedData(svc *manifest.Service) (names []string) {
 }
 
 func (r Reader) previewRelease(v *state.View, stack state.Stack, to state.Applied) (Preview, error) {
-	steps, err := forecast.Back(v, stack.Name, to, plan.Now{Log: v.At, Wall: WallTime(v, v.At)})
+	steps, err := forecast.Forward(v, stack.Name, to, plan.Now{Log: v.At, Wall: WallTime(v, v.At)})
 	preview := Preview{Source: stack.Source, Revision: to.Revision, Steps: steps}
 	if RunsCompose(v, stack.Name) {
 		preview.Compose = []string{stack.Name}
@@ -210,18 +221,6 @@ func (r Reader) previewRelease(v *state.View, stack state.Stack, to state.Applie
 type RollbackQuery struct {
 	Stack    string `json:"stack"`
 	Revision string `json:"revision"` // a commit or its prefix; empty selects the last deployed one
-}
-
-func planRollback(_ context.Context, r Reader, q RollbackQuery) (Preview, error) {
-	v := r.backend.View()
-	stack, err := r.requiredStack(v, q.Stack)
-	if err != nil {
-		return Preview{}, err
-	}
-	if o, found := operate.RollbackTarget(v, stack, q.Revision); found {
-		return r.previewRelease(v, stack, state.Applied{Revision: o.Revision, Release: o.Release})
-	}
-	return Preview{}, Conflictf("%s has no such earlier revision; see `gitopsctl history %s`", q.Stack, q.Stack)
 }
 
 // DrainQuery selects a node by name or ID.

@@ -116,7 +116,7 @@ type Operation struct {
 	DropCopy string `json:"dropCopy,omitempty"`
 	// Version selects [VersionGit] or [VersionRunning] for run. If a choice is needed, the error has both as its Names.
 	Version string `json:"version,omitempty"`
-	// Deployment is that of a concern's step. The operation fails if Stack has had another one since.
+	// Deployment is that of a concern's step, or one of the [Preconditions]. The operation fails if it is outdated.
 	Deployment string `json:"deployment,omitempty"`
 	// Overrides are those of an exec session, for policy. They are not stored.
 	Overrides *operate.Overrides `json:"overrides,omitempty"`

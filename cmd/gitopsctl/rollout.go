@@ -248,9 +248,21 @@ func (c *cli) promoteCmd() *cobra.Command {
 step, the remaining tasks are updated. A blue-green rollout switches traffic to the new tasks
 once they are healthy. A paused rollout resumes.`,
 		"  gitopsctl promote shop/web\n"+
+			"  gitopsctl promote shop/web --revision ae7b249d\n"+
 			"  gitopsctl promote shop/web --full")
 	cmd.Flags().BoolVar(&op.Full, "full", false, "skip all remaining steps")
+	addRolloutRevisionFlag(cmd, &op)
 	return cmd
+}
+
+func addRolloutRevisionFlag(cmd *cobra.Command, op *api.Operation) {
+	cmd.Flags().StringVar(&op.Revision, "revision", "", "do nothing unless this `commit` or tag is being rolled out")
+	cmd.PreRunE = func(cmd *cobra.Command, _ []string) error {
+		if cmd.Flags().Changed("revision") && op.Revision == "" { // an unset shell variable must not match any
+			return api.Invalidf("--revision needs a commit or tag, but is empty")
+		}
+		return nil
+	}
 }
 
 func (c *cli) pauseCmd() *cobra.Command {
@@ -270,6 +282,7 @@ func (c *cli) abortCmd() *cobra.Command {
 		`Abort a running or stalled rollout and restore the last working revision. The aborted revision
 is not retried until Git changes or you run retry. To undo a completed rollout, use rollback.`,
 		"  gitopsctl abort shop/web")
+	addRolloutRevisionFlag(cmd, &op)
 	cmd.Flags().StringVar(&op.Reason, "reason", "", "record this `text` in the audit trail")
 	return cmd
 }

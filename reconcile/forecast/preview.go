@@ -102,9 +102,19 @@ func resumeTiedStacks(before, after *state.View, accepted *plan.Plan, now plan.N
 
 // Back previews a manual rollback of a stack to a stored release.
 func Back(v *state.View, stack string, to state.Applied, now plan.Now) ([]plan.Step, error) {
+	return previewRelease(v, stack, to, &state.Reason{ID: catalog.StackPinned}, now)
+}
+
+// Forward previews the deployment of a stored release from Git, once nothing holds it back.
+func Forward(v *state.View, stack string, to state.Applied, now plan.Now) ([]plan.Step, error) {
+	return previewRelease(v, stack, to, nil, now)
+}
+
+func previewRelease(v *state.View, stack string, to state.Applied, pin *state.Reason, now plan.Now) ([]plan.Step, error) {
 	fork := state.Fork(v)
 	e, _ := v.Stacks.Get(stack)
 	deployment.Follow(&e.Value, to, now.Log)
+	e.Value.Pinned = pin
 	if err := plan.ApplyToFork(fork, now, state.Item{state.Set(stack, e.Value)}); err != nil {
 		return nil, err
 	}
@@ -209,6 +219,9 @@ func serviceSteps(before, after *state.View, s plan.Step) []plan.Step {
 			step.Action, step.Reason = plan.ActUpdate, plan.InPlaceReason
 		default:
 			next := &spec.Value.Service
+			if st.Value.IsRollback() {
+				next = withoutSteps(next)
+			}
 			update := describeSafeUpdate(before, &rel.Value.Stack, next, svc.Value.Replicas(next))
 			if next.Kind == "Job" && next.Replicas > 0 {
 				update = "the Job runs again"
@@ -242,6 +255,17 @@ func serviceSteps(before, after *state.View, s plan.Step) []plan.Step {
 		out = append(out, stackSettingSteps(before, after, s, len(out) > 0)...)
 	}
 	return out
+}
+
+// withoutSteps returns a service as a rollback deploys it: no canary runs, and no switch waits for a promotion.
+func withoutSteps(s *manifest.Service) *manifest.Service {
+	direct := *s
+	direct.Canary = nil
+	if s.BlueGreen != nil {
+		direct.BlueGreen = new(*s.BlueGreen)
+		direct.BlueGreen.Promote = false
+	}
+	return &direct
 }
 
 func hasFailedTask(v *state.View, key string) bool {

@@ -116,6 +116,9 @@ func (r Request) InLoop(ctx context.Context, handle Handler) (res api.Result, er
 
 func (r Request) retry(ctx context.Context, handle Handler) (api.Result, error) {
 	for range control.MaxAttempts {
+		if err := r.CheckPrecondition(r.Leader.View()); err != nil { // the state may have changed since the request arrived
+			return api.Result{}, err
+		}
 		res, err := handle(ctx, r)
 		if !errors.Is(err, control.ErrConflict) {
 			return res, err

@@ -50,6 +50,7 @@ func (c *Commands) Feature() feature.Feature {
 		Checks: append(c.laterStarts(), c.refreshWritesFor),
 		Routes: []api.Route{
 			api.GetPolicy.Handle(c.describePolicy), api.CheckHostPaths.Handle(c.checkHostPaths), api.ListPolls.Handle(c.listPolls),
+			api.PlanRollback.Handle(c.serveRollbackPlan),
 		},
 		Notices: c.Reviewer.Notices,
 		Metrics: c.Reviewer.Metrics,

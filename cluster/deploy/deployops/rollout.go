@@ -29,6 +29,7 @@ func (c *Commands) controlRollout(ctx context.Context, r feature.Request) (api.R
 	var rev manifest.Revision
 	var halted, hasSkippedSteps bool
 	var denial string
+	onlyResumes := r.Kind == api.OpPromote
 	for key, e := range v.Services.Below(r.Stack + "/") {
 		name := key[len(r.Stack)+1:]
 		known = append(known, name)
@@ -60,6 +61,11 @@ func (c *Commands) controlRollout(ctx context.Context, r feature.Request) (api.R
 		if len(item) == 0 {
 			continue
 		}
+		if !isRolloutOf(v, r.Stack, name, r.Revision) {
+			return api.Result{}, api.Conflictf("%s is rolling out %s, not %.64s, so nothing was done; "+
+				"see `gitopsctl status %s`", key, e.Value.Revision, r.Revision, r.Stack)
+		}
+		onlyResumes = onlyResumes && next.Stage == e.Value.Stage
 		rev = e.Value.Revision
 		changed = append(changed, name)
 		items = append(items, item)
@@ -95,11 +101,32 @@ func (c *Commands) controlRollout(ctx context.Context, r feature.Request) (api.R
 		api.OpPause:   "paused the rollout of %s",
 		api.OpAbort:   "aborted the rollout of %s; rolling back",
 	}[r.Kind]
+	if onlyResumes {
+		message = "resumed the rollout of %s"
+	}
 	message = fmt.Sprintf(message, r.Stack+"/"+strings.Join(changed, ", ")) + denial
 	if stack, _ := v.Stacks.Get(r.Stack); r.Kind == api.OpAbort && stack.Value.Stable != nil {
 		message += warnOfNewerData(v, r.Stack, *stack.Value.Stable)
 	}
 	return r.CommitItems(ctx, rev, message, items...)
+}
+
+// minCommitPrefix keeps a short tag from matching the first digits of a commit.
+const minCommitPrefix = 4
+
+// isRolloutOf reports whether a commit or tag names the target of a service. That is the revision that has changed the
+// service, or the stack's later one that has left it alone. An empty name matches any.
+func isRolloutOf(v *state.View, stack, service, name string) bool {
+	s := v.Stacks.Ref(stack).Value
+	source, _ := v.Sources.Get(s.Source)
+	followsTags := source.Value.Tag != "" || source.Value.TagRange != ""
+	isNamed := func(rev manifest.Revision) bool {
+		return followsTags && rev.Ref == name || len(name) >= minCommitPrefix && strings.HasPrefix(rev.Commit, name)
+	}
+	svc, _ := v.Services.Get(state.ServiceKey(stack, service))
+	applied := v.AppliedRelease(&s)
+	isApplied := applied != nil && applied.Services[service] == svc.Value.Target
+	return name == "" || isNamed(svc.Value.Revision) || isApplied && isNamed(s.Applied.Revision)
 }
 
 // retry tries again whatever has failed in a stack or service.

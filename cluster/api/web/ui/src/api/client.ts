@@ -50,7 +50,8 @@ async function send(path: string, init: RequestInit): Promise<Response> {
 }
 
 export async function get<T>(path: string, signal: AbortSignal): Promise<T> {
-  const timeout = /^\/v1\/(disk|images|volumes\/sizes)\?/.test(path) ? measureTimeout : readTimeout;
+  let timeout = /^\/v1\/(disk|images|volumes\/sizes)\?/.test(path) ? measureTimeout : readTimeout;
+  if (path.startsWith("/v1/plan/rollback?")) timeout = writeTimeout; // it renders what the rollback would
   const response = await send(path, { signal: AbortSignal.any([signal, AbortSignal.timeout(timeout)]) });
   return (await response.json()) ?? []; // an empty list may be encoded as null
 }

@@ -102,6 +102,15 @@ export function useLoader<T>(key: string | null, load: (signal: AbortSignal) => 
   return state.key === key ? state : {};
 }
 
+/** Requests GET /v1/NAME once. */
+export function fetchQuery<Name extends keyof Responses>(
+  name: Name,
+  parameters: Record<string, string>,
+  signal: AbortSignal,
+) {
+  return get<Responses[Name]>(`/v1/${name}?${new URLSearchParams(parameters)}`, signal);
+}
+
 /** Loads GET /v1/NAME. Null parameters load nothing. */
 export function useQuery<Name extends keyof Responses>(
   name: Name,

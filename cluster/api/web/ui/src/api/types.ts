@@ -40,7 +40,11 @@ export interface Source {
   name: string;
   url: string;
   state: string;
+  branch?: string;
+  tag?: string;
+  tagRange?: string;
   seen?: Revision;
+  accepted?: Revision;
   waiting?: Reason[];
   trouble?: Reason;
   stacks: number;
@@ -82,6 +86,7 @@ export interface Stack extends StackState {
   rollbackTargets?: string[];
   canResume?: boolean;
   pending?: Preview;
+  preconditions?: Record<string, string>;
   sites?: Site[];
 }
 
@@ -136,6 +141,8 @@ export interface ServiceDetail {
   changes?: Change[];
   steps?: RolloutStep[];
   stage: number;
+  paused?: boolean;
+  preconditions?: Record<string, string>;
   operations?: string[];
   actions?: string[];
   results?: { succeeded?: number; failed?: number; inconclusive?: number; last?: string }[];

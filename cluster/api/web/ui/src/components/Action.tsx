@@ -1,14 +1,14 @@
 import type { ComponentChildren, FunctionComponent } from "preact";
 import { useRef, useState } from "preact/hooks";
-import { post, toAPIError } from "../api/client";
+import { type APIError, post, toAPIError } from "../api/client";
 import { type Query, refresh, useQuery } from "../api/query";
-import type { DataRollback, Operation, Stack } from "../api/types";
+import type { Operation, Stack } from "../api/types";
 import { useCluster } from "../cluster";
 import { count, humanize } from "../format";
 import { Loaded } from "./layout";
 import { closeDialog, Dialog, dialog, toast } from "./overlay";
-import { Diff, Plan, useRevisionPlan } from "./Plan";
-import { CommitID, Message, RestoreWarnings, Time } from "./text";
+import { ConfirmAbort, ConfirmApproval, ConfirmPending, ConfirmPromotion, ConfirmRollback } from "./Release";
+import { Message } from "./text";
 
 interface Props {
   operation: Operation;
@@ -50,7 +50,7 @@ function labelOf({ kind, full }: Operation) {
 type Prepare = () => Promise<Operation> | Operation;
 
 /** Sends operations. After an unknown result it reuses the request ID, so a retry of the same one applies once. */
-function useOperation(onError: (message: string) => void) {
+function useOperation(onError: (error: APIError) => void) {
   const [busy, setBusy] = useState(false);
   const unanswered = useRef<{ id: string; body: string }>(undefined);
   const run = async (prepare: Prepare) => {
@@ -66,7 +66,7 @@ function useOperation(onError: (message: string) => void) {
       refresh();
       return true;
     } catch (error) {
-      onError(toAPIError(error).message);
+      onError(toAPIError(error));
       return false;
     } finally {
       setBusy(false);
@@ -75,13 +75,17 @@ function useOperation(onError: (message: string) => void) {
   return { busy, run };
 }
 
-/** Sends the operation of the open dialog, and closes that on success. */
-export function useDialogOperation() {
+/** Sends the operation of the open dialog, and closes that on success. onConflict is called if the state refuses it. */
+export function useDialogOperation(onConflict?: () => void) {
   const [error, setError] = useState("");
   // The user may close this dialog, and open another, before the response arrives.
   const own = useRef(dialog.value);
   const isOpen = () => dialog.value === own.current;
-  const { busy, run } = useOperation((text) => (isOpen() ? setError(text) : toast.set({ tone: "bad", text })));
+  const { busy, run } = useOperation(({ message, status }) => {
+    if (!isOpen()) return toast.set({ tone: "bad", text: message });
+    setError(message);
+    if (status === 409) onConflict?.();
+  });
   const failure = error && (
     <p class="banner bad" role="alert">
       <Message text={error} />
@@ -97,7 +101,7 @@ export function useDialogOperation() {
 /** A button for an operation. It is hidden unless the user's role permits the operation. */
 export function Action({ operation, primary }: Props & { primary?: boolean }) {
   const { identity, overview } = useCluster();
-  const { busy, run } = useOperation((text) => toast.set({ tone: "bad", text }));
+  const { busy, run } = useOperation(({ message }) => toast.set({ tone: "bad", text: message }));
   if (!identity.operations.includes(operation.kind)) return null;
   const Confirmation = confirmations[operation.kind];
   const start = () => (Confirmation ? dialog.set(<Confirmation operation={operation} />) : run(() => operation));
@@ -124,7 +128,8 @@ export function ServiceActions({ stack, service }: { stack: Stack; service?: str
 }
 
 interface ConfirmProps<T> extends Props {
-  effect: Query<T>;
+  /** reload is called after a conflict. */
+  effect: Query<T> & { reload?: () => void };
   subject?: string;
   label?: string;
   danger?: boolean;
@@ -132,7 +137,7 @@ interface ConfirmProps<T> extends Props {
 }
 
 export function Confirm<T>({ operation, effect, subject, label, danger, children }: ConfirmProps<T>) {
-  const { busy, run, failure } = useDialogOperation();
+  const { busy, run, failure } = useDialogOperation(effect.reload);
   const name = subject ?? [operation.source, operation.stack, operation.service].filter(Boolean).join("/");
   const verb = label ?? labelOf(operation);
   const confirm = () => run(() => operation);
@@ -154,159 +159,6 @@ function useStack({ stack = "" }: Operation) {
 
 function selectedServices(stack: Stack, { service }: Operation) {
   return stack.services.filter(({ name }) => !service || name === service);
-}
-
-function ConfirmApproval({ operation }: Props) {
-  const plan = useRevisionPlan(operation.source, operation.revision);
-  if (operation.stack) return <ConfirmPending operation={operation} />;
-  return (
-    <Confirm operation={operation} effect={plan}>
-      {(preview) => <Plan preview={preview} />}
-    </Confirm>
-  );
-}
-
-function ConfirmPending({ operation }: Props) {
-  const stack = useStack(operation);
-  const revision = stack.data?.wantedCommit;
-  return (
-    <Confirm operation={{ ...operation, revision }} effect={stack}>
-      {({ pending, reasons }) =>
-        pending ? (
-          <>
-            <p>
-              The stack will follow <CommitID revision={pending.revision} />.
-            </p>
-            <Plan preview={pending} />
-          </>
-        ) : (
-          <>
-            <p>The stack will follow Git, including all commits that were held in the meantime.</p>
-            {reasons?.map(({ id, message }) => (
-              <p class={id === "prune" ? "banner warn" : "muted"}>
-                <Message text={message} />
-              </p>
-            ))}
-          </>
-        )
-      }
-    </Confirm>
-  );
-}
-
-function ConfirmRollback({ operation }: Props) {
-  const target = { stack: operation.stack ?? "", revision: operation.revision ?? "" };
-  const plan = useQuery("plan/rollback", target, "never");
-  const restore = useQuery("volumes/rollback", target, "never").data; // it fails without a checkpoint
-  const hasCheckpoint = restore && !restore.lacks && restore.revision.commit === plan.data?.revision?.commit;
-  return (
-    <Confirm operation={{ ...operation, revision: plan.data?.revision?.commit }} effect={plan} danger>
-      {(preview) => (
-        <>
-          <p>
-            The stack returns to <CommitID revision={preview.revision} /> and ignores new commits until you unpin it.
-            Data in volumes is not rolled back.
-          </p>
-          {hasCheckpoint && <DataChoice operation={operation} restore={restore} />}
-          <Plan preview={preview} />
-        </>
-      )}
-    </Confirm>
-  );
-}
-
-/** Says what each way back loses, and leads to the confirmation of the one with data. */
-function DataChoice({ operation, restore }: Props & { restore: DataRollback }) {
-  const { identity } = useCluster();
-  const open = () => dialog.set(<ConfirmDataRollback {...operation} />);
-  return (
-    <>
-      <p>
-        <strong>Roll back</strong> keeps all writes, but the old version may be unable to read data that the new one has
-        migrated.
-      </p>
-      <p>
-        <strong>Roll back with data</strong> returns {restore.volumes.join(", ")} to the copy of{" "}
-        {new Date(restore.time).toLocaleString()} (<Time at={restore.time} />
-        ), and sets aside all writes since.
-      </p>
-      {identity.operations.includes("volume.rollback") && (
-        <p>
-          <button type="button" onClick={open}>
-            Roll back with data
-          </button>
-        </p>
-      )}
-    </>
-  );
-}
-
-export function ConfirmDataRollback({
-  stack = "",
-  deployment,
-  revision = "",
-}: Pick<Operation, "stack" | "deployment" | "revision">) {
-  const plan = useQuery("volumes/rollback", { stack, revision }, "never");
-  const payload = { id: plan.data?.backup };
-  const target = plan.data?.name ?? plan.data?.revision.commit;
-  const operation = { kind: "volume.rollback", stack, deployment, revision: target, payload };
-  return (
-    <Confirm operation={operation} effect={plan} label="Roll back with data" danger>
-      {({ revision, volumes, time, untouched, warnings, alternative }) => (
-        <>
-          <p>
-            The stack stops, returns to <CommitID revision={revision} />, and ignores new commits until you unpin it.
-          </p>
-          <p class="banner warn">
-            <span>
-              This sets aside all writes to {volumes.join(", ")} since {new Date(time).toLocaleString()} (
-              <Time at={time} />
-              ).
-            </span>
-          </p>
-          <RestoreWarnings warnings={warnings} />
-          {untouched && <p>It does not restore {untouched.join(", ")}.</p>}
-          {alternative && (
-            <p>
-              <Message text={alternative} />.
-            </p>
-          )}
-        </>
-      )}
-    </Confirm>
-  );
-}
-
-function ConfirmAbort({ operation }: Props) {
-  return (
-    <Confirm operation={operation} effect={useStack(operation)} danger>
-      {(stack) =>
-        selectedServices(stack, operation).map(({ name, updated }) => (
-          <>
-            <p>
-              This returns {count(updated, "updated task")} of {name} to the previous version. Services that roll back
-              with the stack return too.
-            </p>
-            <Diff changes={stack.details[name]?.changes?.map((c) => ({ path: c.path, old: c.new, new: c.old }))} />
-          </>
-        ))
-      }
-    </Confirm>
-  );
-}
-
-function ConfirmPromotion({ operation }: Props) {
-  const effect = operation.full ? "skips all remaining steps, including analyses" : "ends the current step or pause";
-  return (
-    <Confirm operation={operation} effect={useStack(operation)}>
-      {(stack) => (
-        <>
-          <p>This {effect}, and continues to roll out:</p>
-          <Diff changes={stack.details[operation.service ?? ""]?.changes} />
-        </>
-      )}
-    </Confirm>
-  );
 }
 
 function ConfirmRestart({ operation }: Props) {

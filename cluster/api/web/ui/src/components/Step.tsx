@@ -2,8 +2,9 @@ import { post } from "../api/client";
 import type { Step } from "../api/concerns";
 import type { Operation } from "../api/types";
 import { useCluster } from "../cluster";
-import { Action, ConfirmDataRollback, useDialogOperation } from "./Action";
+import { Action, useDialogOperation } from "./Action";
 import { Dialog, dialog } from "./overlay";
+import { ConfirmDataRollback } from "./Release";
 
 function ConfirmAnswer({ stack, deployment, thenRetry }: Step) {
   const { busy, run, failure } = useDialogOperation();

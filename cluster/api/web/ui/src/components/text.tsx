@@ -1,5 +1,5 @@
 import type { ComponentChildren } from "preact";
-import type { Revision } from "../api/types";
+import type { Revision, Source } from "../api/types";
 import { useCluster } from "../cluster";
 import { formatDuration, humanize } from "../format";
 import { href, logsHref } from "../router";
@@ -30,8 +30,24 @@ export function Time({ at }: { at?: string }) {
   );
 }
 
+/** A revision does not say whether its ref is a branch or a tag, but only sources that follow tags have other refs. */
+function tagOf({ ref }: Revision, sources: Source[]) {
+  const followsTags = ({ tag, tagRange }: Source) => Boolean(tag || tagRange);
+  const isBranch = sources.some((s) => !followsTags(s) && [s.branch, s.seen?.ref].includes(ref));
+  return sources.some(followsTags) && !isBranch ? ref : undefined;
+}
+
+/** Shows a commit, after its tag if its source follows tags. */
 export function CommitID({ revision }: { revision?: Revision }) {
-  return revision?.commit ? <code title={revision.commit}>{revision.commit.slice(0, 8)}</code> : <Dash />;
+  const { sources } = useCluster().overview;
+  if (!revision?.commit) return <Dash />;
+  const tag = tagOf(revision, sources);
+  return (
+    <>
+      {tag && [<strong>{tag}</strong>, " "]}
+      <code title={revision.commit}>{revision.commit.slice(0, 8)}</code>
+    </>
+  );
 }
 
 /** A command that reads a log links to that log. */

@@ -145,7 +145,7 @@ export function Sources() {
           State: (s) => <Badge status={s.state} />,
           Revision: (s) => (
             <>
-              <CommitID revision={s.seen} /> {s.seen?.ref}
+              <CommitID revision={{ commit: s.seen?.commit }} /> {s.seen?.ref}
             </>
           ),
           Actions: (s) => (
