@@ -2,6 +2,7 @@ package answers
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
@@ -33,7 +34,12 @@ func RegressionOf(v *state.View, s *state.Stack, rel *state.Release) state.Reaso
 	for _, e := range trustedFaults(v, s.Name) {
 		fault := e.Value
 		spec := v.Specs.Ref(rel.Services[fault.Service])
-		if spec == nil || spec.Value.Service.IgnoresAnswers || !fault.Deployment.Equal(s.Outcome.Started) {
+		switch {
+		case spec == nil || spec.Value.Service.IgnoresAnswers:
+			continue
+		case fault.Page == state.PageFailing:
+			return describeFailingPage(s, &fault)
+		case fault.Page != "" || !fault.Deployment.Equal(s.Outcome.Started):
 			continue
 		}
 		last, _ := deployment.Latest(s)
@@ -48,4 +54,40 @@ func RegressionOf(v *state.View, s *state.Stack, rel *state.Release) state.Reaso
 		return why
 	}
 	return state.Reason{}
+}
+
+// describeFailingPage names the deployment that broke a page. Later ones may have left it broken.
+func describeFailingPage(s *state.Stack, fault *state.RouteFault) state.Reason {
+	change := "an earlier deployment"
+	if last, _ := deployment.Latest(s); fault.Deployment.Equal(s.Outcome.Started) {
+		change = last.Change()
+	}
+	why := plan.Reasonf(catalog.RouteErrorsRose, "page %s of route %s worked before %s, and has failed at least %d times in a row since",
+		fault.Path, fault.URL, change, fault.Failed)
+	why = why.Advise("%s; if that answer is intended, run `gitopsctl check %s --accept`", deployment.AdviseOnErrors(s, why), s.Name)
+	why.Cause.Service = fault.Service
+	why.Cause.Summary = "every request for " + fault.Path + " fails"
+	return why
+}
+
+// HasLapsedPage reports whether the errors of a stack's page have just ended without a good answer.
+func HasLapsedPage(v *state.View, stack string) bool {
+	return slices.ContainsFunc(trustedFaults(v, stack), func(e state.Entry[state.RouteFault]) bool {
+		return e.Value.Page == state.PageLapsed
+	})
+}
+
+// AcceptPages returns the changes that accept the errors of a stack's pages until they work, and a clause for each.
+func AcceptPages(v *state.View, stack string) (item state.Item, accepted []string) {
+	for id := range v.Nodes.All() {
+		records := state.RouteRegressions.OnNode(id)
+		for name, e := range records.Below(v, stack+"/") {
+			if fault := e.Value; fault.Page == state.PageFailing {
+				fault.Page = state.PageAccepted
+				item = append(item, records.Put(name, e.Version, fault))
+				accepted = append(accepted, "page "+fault.Path+" of "+fault.URL+" fails")
+			}
+		}
+	}
+	return item, slices.Compact(slices.Sorted(slices.Values(accepted)))
 }

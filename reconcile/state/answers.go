@@ -62,4 +62,16 @@ type RouteFault struct {
 	// Path is the last one that failed although it had worked, and PathFailed is for how long it has failed.
 	Path       string        `json:"path,omitempty"`
 	PathFailed time.Duration `json:"pathFailed,omitempty"`
+	// Page is set in a regression of Path alone, which has failed Failed times in a row.
+	Page PageState `json:"page,omitempty" since:"15"`
 }
+
+// PageState says what has become of a page that worked before a deployment, and kept failing after it.
+type PageState string
+
+// The states of a page. One that works again has no record.
+const (
+	PageFailing  PageState = "failing"
+	PageAccepted PageState = "accepted" // a user has accepted its errors
+	PageLapsed   PageState = "lapsed"   // it is gone or no longer requested, so nothing has recovered
+)

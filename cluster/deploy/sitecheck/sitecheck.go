@@ -18,6 +18,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/deploy/filediff"
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/answers"
 	"github.com/gitopsd/gitopsd/reconcile/sites"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -180,15 +181,15 @@ func (s *service) check(ctx context.Context, r feature.Request, options api.Site
 
 func accept(ctx context.Context, r feature.Request) (api.Result, error) {
 	changes, accepted := reconcile.AcceptAnswers(r.Leader.View(), r.Stack)
-	if len(accepted) == 0 {
+	pages, clauses := answers.AcceptPages(r.Leader.View(), r.Stack)
+	if len(accepted)+len(clauses) == 0 {
 		return api.Result{}, api.Conflictf("no site of %s has an answer to accept; to ignore the errors of clients, "+
 			"set `x-gitops: {rollout: {checkAnswers: false}}`", r.Stack)
 	}
-	var answers []string
 	for _, site := range accepted {
-		answers = append(answers, site.Describe())
+		clauses = append(clauses, site.Describe())
 	}
-	return r.Commit(ctx, "accepted that "+state.ListSome(answers), changes...)
+	return r.Commit(ctx, "accepted that "+state.ListSome(clauses), append(changes, pages...)...)
 }
 
 func (s *service) emitMetrics(emit api.Emit) {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile/answers"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -59,6 +60,8 @@ func (s *Assessment) EndingOf(o Origin) Ending {
 	case o.Stack == "":
 		return s.endingInCluster(o)
 	case !exists:
+		return Removed
+	case o.Reason == catalog.RouteErrorsRose && answers.HasLapsedPage(s.view, o.Stack):
 		return Removed
 	case s.lacksEvidence(o, &stack):
 		return Unknown

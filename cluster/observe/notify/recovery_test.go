@@ -108,6 +108,8 @@ func shopWith(conditions string, now time.Time) api.Evidence {
 		case "errors":
 			s.Down = failure
 			site.Grade = state.SiteFailing
+		case "page":
+			s.Down = state.Reason{ID: catalog.RouteErrorsRose, Message: "page /order fails", Cause: state.Cause{Service: "web"}}
 		case "failing":
 			site.Grade = state.SiteFailing
 		case "doubted", "outside":
@@ -186,6 +188,24 @@ func TestEachCauseIsSentOnceAndEndsOnlyWithEvidence(t *testing.T) {
 		}
 		if got := strings.Join(got, " "); got != want {
 			t.Errorf("%s: sent %q, want %q", minutes, got, want)
+		}
+	}
+}
+
+func TestOnlyAGoodAnswerOfAPageSendsARecovery(t *testing.T) {
+	for page, want := range map[state.PageState]int{"": 1, state.PageLapsed: 0} {
+		r := receiver{to: atOnce}
+		now := time.Unix(1e9, 0)
+		fork := state.Fork(statetest.New().View())
+		if sent := r.receive(fork.View(), shopWith("page", now)); len(sent) != 1 {
+			t.Fatalf("a failing page has sent %+v", sent)
+		}
+		record := state.RouteRegressions.OnNode("n1").Set("shop/1", state.RouteFault{Service: "web", Page: page})
+		if _, err := fork.Try(now, []state.Item{{state.Set("n1", state.Node{Name: "n1", Role: state.RoleServer}), record}}); err != nil {
+			t.Fatal(err)
+		}
+		if sent := r.receive(fork.View(), shopWith("well", now.Add(time.Hour))); len(sent) != want {
+			t.Errorf("page %q: sent %+v, want %d messages", page, sent, want)
 		}
 	}
 }

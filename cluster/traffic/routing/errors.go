@@ -51,7 +51,8 @@ type routeWatch struct {
 	noticed             time.Time         // wall time of the first one
 	answers             uint64            // good responses since a sample last failed by itself
 
-	rise regressionWatch
+	rise  regressionWatch
+	pages pageWatch
 }
 
 // observe evaluates the requests since the last sample, if there are enough. It reports whether they failed.
@@ -219,6 +220,7 @@ func (c *errorCounter) count(ctx context.Context, v *state.View) time.Duration {
 		e, _ := v.Stacks.Get(stack)
 		o, w := e.Value.Outcome, old[name]
 		hasInherited := false
+		risen, _ := state.RouteRegressions.OnNode(c.ID).Get(v, name)
 		if w == nil {
 			stored, _ := records.Get(v, name)
 			w = newRouteWatch(route, stored, now)
@@ -227,18 +229,19 @@ func (c *errorCounter) count(ctx context.Context, v *state.View) time.Duration {
 				hasInherited = true
 				delete(c.departed, route.URL)
 			}
-			risen, _ := state.RouteRegressions.OnNode(c.ID).Get(v, name)
 			w.rise = newRegressionWatch(route, o, risen.Value)
 		}
 		c.watches[name] = w
 		w.isFrontend = slices.Contains(frontends, stack)
 		isDeciding := o.Kind == "" || w.isFrontend
 		w.forgetErrors(route, excused, now)
-		w.rise.skipInterruption(route, func() bool { return slices.Contains(interrupted(), stack) })
+		isInterrupted := func() bool { return slices.Contains(interrupted(), stack) }
+		w.rise.skipInterruption(route, isInterrupted)
 		w.rise.observe(route, o, now)
+		w.observePages(route, o, risen.Value, c.Now().Log, isInterrupted)
 		wasFailing := w.fault != nil
 		hasFailed := w.observe(route, o, now) || hasInherited && w.fault != nil
-		if wasFailing && w.fault == nil && v.Records.Ref(state.RouteRegressions.OnNode(c.ID).Key(name)) == nil {
+		if wasFailing && w.fault == nil && risen.Version == 0 {
 			w.rise.dismiss(route, now)
 		}
 		if w.fault != nil && w.fault.IsProven && now.Sub(w.failed) > sampleLifetime {

@@ -1,6 +1,7 @@
 package routing
 
 import (
+	"cmp"
 	"strings"
 	"time"
 
@@ -136,7 +137,7 @@ func (w *regressionWatch) observe(stats ingress.RouteStats, o state.Outcome, now
 func newRegressionWatch(stats ingress.RouteStats, o state.Outcome, stored state.RouteFault) regressionWatch {
 	total := sampleOf(stats)
 	w := regressionWatch{start: total, deployment: o.Started, isFinished: o.Kind != "", wasClean: total.isClean()}
-	if stored.Service != "" && stored.Deployment.Equal(o.Started) {
+	if stored.Service != "" && stored.Page == "" && stored.Deployment.Equal(o.Started) {
 		w.regression = &stored
 		w.wasClean = true
 	}
@@ -150,13 +151,15 @@ func (c *errorCounter) regressionChanges(v *state.View) (changes []state.Change)
 	for _, name := range state.Keys(c.watches) {
 		w := c.watches[name]
 		stored, isStored := records.Get(v, name)
+		fault := cmp.Or(w.rise.regression, w.pages.record)
 		// A route that fails completely is about to be reported as such.
-		if w.rise.regression == nil || w.fault != nil && !isStored || len(reported) == maxRouteFaults {
+		if fault == nil || w.fault != nil && !isStored || len(reported) == maxRouteFaults {
 			continue
 		}
 		reported[name] = true
-		if !stored.Value.Deployment.Equal(w.rise.regression.Deployment) {
-			changes = append(changes, records.Set(name, *w.rise.regression))
+		isOtherPage := stored.Value.Page != fault.Page || fault.Page != "" && stored.Value.Path != fault.Path
+		if isOtherPage || !stored.Value.Deployment.Equal(fault.Deployment) {
+			changes = append(changes, records.Set(name, *fault))
 		}
 	}
 	for name, e := range records.All(v) {
