@@ -82,8 +82,8 @@ type ImageConfig struct {
 	StopSignal string
 	Health     *manifest.Health // HEALTHCHECK; nil = none
 	Ports      []string         // such as 80/tcp, sorted
-	Version    string           // the label org.opencontainers.image.version
-	Source     string           // the label org.opencontainers.image.source
+	Version    string           // the annotation or label org.opencontainers.image.version
+	Source     string           // the annotation or label org.opencontainers.image.source
 }
 
 // ProcessOf merges the entrypoint and command of the image and of a container by Docker's rules.

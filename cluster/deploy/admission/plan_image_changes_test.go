@@ -249,3 +249,17 @@ func TestOnlyAHealthCheckMeasuresDowntime(t *testing.T) {
 		}
 	}
 }
+
+// A comparison of each pair of ports would not end within the timeout of the tests.
+func TestImagesWithManyPortsAreCompared(t *testing.T) {
+	var ports []string
+	for i := range 400_000 {
+		ports = append(ports, fmt.Sprint(i, "/udp"))
+	}
+	image := func(ports []string) *comparedImage {
+		return &comparedImage{Container: &manifest.Container{}, config: runtime.ImageConfig{Ports: ports}}
+	}
+	if got := strings.Join(compareConfigs(image(ports[1:]), image(ports)), "; "); got != "exposes `0/udp`" {
+		t.Errorf("got %q", got)
+	}
+}

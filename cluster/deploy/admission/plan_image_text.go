@@ -60,10 +60,16 @@ func compareConfigs(old, next *comparedImage) (clauses []string) {
 		}
 	}
 	addItems := func(verb string, items, others []string) {
+		known := make(map[string]bool, len(others))
+		for _, other := range others {
+			known[path.Clean(other)] = true
+		}
+		for _, m := range next.Mounts {
+			known[m.Target] = true
+		}
 		var quoted []string
 		for _, item := range items {
-			isMounted := slices.ContainsFunc(next.Mounts, func(m manifest.Mount) bool { return m.Target == path.Clean(item) })
-			if !isMounted && !slices.ContainsFunc(others, func(o string) bool { return path.Clean(o) == path.Clean(item) }) {
+			if !known[path.Clean(item)] {
 				quoted = append(quoted, quoteLabel(item))
 			}
 		}

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -549,7 +550,8 @@ func (r *Runtime) users(ctx context.Context, img *imageFacts) (*userFiles, error
 
 // imageFile is the configuration file of an image. OCI's own type lacks the health check.
 type imageFile struct {
-	id string // its digest
+	id          string            // its digest
+	annotations map[string]string // of its manifest
 
 	ocispec.Platform
 	RootFS ocispec.RootFS `json:"rootfs"`
@@ -569,15 +571,15 @@ type imageFile struct {
 
 // readConfig reads the configuration of the image that the descriptor leads to, for the platform, and names the snapshot of its layers.
 func readConfig(ctx context.Context, from content.Provider, desc ocispec.Descriptor, match platforms.MatchComparer) (*imageFile, string, error) {
-	config, err := images.Config(ctx, from, desc, match)
+	m, err := images.Manifest(ctx, from, desc, match)
 	if err != nil {
 		return nil, "", err
 	}
-	raw, err := content.ReadBlob(ctx, from, config)
+	raw, err := content.ReadBlob(ctx, from, m.Config)
 	if err != nil {
 		return nil, "", err
 	}
-	f := imageFile{id: config.Digest.String()}
+	f := imageFile{id: m.Config.Digest.String(), annotations: m.Annotations}
 	if err := json.Unmarshal(raw, &f); err != nil {
 		return nil, "", permanent("invalid image configuration: %v", err)
 	}
@@ -595,6 +597,18 @@ func (f *imageFile) checkPlatform(n reference.Named, platform string, match plat
 	return permanent("image %s is for %s, not for %s", reference.FamiliarString(n), platforms.Format(f.Platform), platformName(platform))
 }
 
+// version prefers the annotation, which no image inherits. Ubuntu's label is that of the base image.
+func (f *imageFile) version() string {
+	label := f.Config.Labels[ocispec.AnnotationVersion]
+	if f.Config.Labels[ocispec.AnnotationRefName] == "ubuntu" && ubuntuRelease.MatchString(label) {
+		label = ""
+	}
+	return cmp.Or(f.annotations[ocispec.AnnotationVersion], label)
+}
+
+// ubuntuRelease tells the inherited label from an application's own, beside which the name stays ubuntu.
+var ubuntuRelease = regexp.MustCompile(`^\d\d\.(04|10)$`)
+
 func (f *imageFile) facts() runtime.ImageConfig {
 	c := runtime.ImageConfig{
 		User: f.Config.User, Entrypoint: f.Config.Entrypoint, Cmd: f.Config.Cmd, Env: f.Config.Env, WorkingDir: f.Config.WorkingDir,
@@ -602,8 +616,8 @@ func (f *imageFile) facts() runtime.ImageConfig {
 		Shell:      f.Config.Shell,
 		Volumes:    slices.Sorted(maps.Keys(f.Config.Volumes)),
 		Ports:      slices.Sorted(maps.Keys(f.Config.ExposedPorts)),
-		Version:    f.Config.Labels[ocispec.AnnotationVersion],
-		Source:     f.Config.Labels[ocispec.AnnotationSource],
+		Version:    f.version(),
+		Source:     cmp.Or(f.annotations[ocispec.AnnotationSource], f.Config.Labels[ocispec.AnnotationSource]),
 	}
 	for i, p := range c.Ports {
 		if !strings.Contains(p, "/") {
