@@ -1,10 +1,12 @@
 package api
 
 import (
+	"cmp"
 	"regexp"
 	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // composeKeys maps the fields of a service and its containers to their keys in a Compose file. A field covers what is
@@ -36,10 +38,10 @@ var composeKeys = map[string]string{
 	"restart.maxAttempts": "deploy.restart_policy.max_attempts",
 	"update":              "deploy.update_config", "update.failureAction": "deploy.update_config.failure_action",
 	"update.maxFailures": "deploy.update_config.max_failure_ratio", "update.deadline": "x-gitops.progressDeadline",
-	"update.startFirst": "deploy.update_config.order (start-first)",
+	"update.startFirst": "deploy.update_config.order",
 	"rollback":          "deploy.rollback_config", "rollback.failureAction": "deploy.rollback_config.failure_action",
 	"rollback.maxFailures": "deploy.rollback_config.max_failure_ratio", "rollback.deadline": "x-gitops.progressDeadline",
-	"rollback.startFirst": "deploy.rollback_config.order (start-first)",
+	"rollback.startFirst": "deploy.rollback_config.order",
 	"placement":           "x-gitops.placement", "placement.constraints": "deploy.placement.constraints",
 	"placement.spread":     "deploy.placement.preferences",
 	"placement.maxPerNode": "deploy.placement.max_replicas_per_node",
@@ -52,19 +54,46 @@ var composeKeys = map[string]string{
 	"schedule": "x-gitops.schedule", "backup": "x-gitops.backup", "standby": "x-gitops.standby",
 	"shareData": "x-gitops.shareData", "srv": "x-gitops.srv", "templates": "x-gitops.templates",
 	"dynamicPorts": "x-gitops.dynamicPorts", "containerFiles": "x-gitops.keepFiles",
+
+	"nested": "volumes", "pidFrom": "pid", "ipcFrom": "ipc", "sharesIPC": "ipc", "initContainer": "x-gitops.init",
+	"reloadSignal": "x-gitops.reload", "reloadCheck": "x-gitops.reloadCheck", "identity": "identityTokens",
+	"placement.pack": "x-gitops.placement", "placement.priority": "x-gitops.priority",
+	"placement.preempt": "x-gitops.preempt", "placement.rebalance": "x-gitops.rebalance",
+	"placement.affinity": "x-gitops.affinity", "placement.antiAffinity": "x-gitops.antiAffinity",
+	"ignoredHosts": "x-gitops.ignoreHosts", "ignoresAnswers": "x-gitops.rollout.checkAnswers",
+	"skipsCheckpoints": "x-gitops.rollout.checkpoint", "skipsPolling": "x-gitops.rollout.pollSites",
+	"keepUnhealthy": "x-gitops.restartUnhealthy", "restartUnhealthy": "x-gitops.restartUnhealthy",
+	"rollsBackAlone": "x-gitops.rollback",
+}
+
+// stackKeys is like composeKeys for the settings of a stack, which have the same keys in every format.
+var stackKeys = map[string]string{"rollbackStack": "rollback", "pruneOff": "prune", "suspended": "suspend"}
+
+// nestedKeys has the parts of a path below a list that differ from their keys.
+var nestedKeys = map[string][][2]string{
+	"canary": {{"].weight", "].setWeight"}, {"].replicas", "].setReplicas"}, {"].promote", "].pause"}},
+	"routes": {{"].filters", "]"}, {"].h2c", "].protocol"}, {"].https", "].protocol"}, {"].tls.mode", "].tls"}},
+}
+
+// flagValues has what is written for a Boolean field if it is true, and if it is not, by the last name of its path.
+var flagValues = map[string][2]string{
+	"ignoresAnswers": {"false", "true"}, "skipsCheckpoints": {"false", "true"}, "skipsPolling": {"false", "true"},
+	"keepUnhealthy": {"false"}, "rollsBackAlone": {"service"}, "startFirst": {"start-first", "stop-first"},
+	"noNewPrivs": {"no-new-privileges"}, "pack": {"binpack", "spread"}, "h2c": {"h2c"}, "https": {"https"},
+	"rollbackStack": {"stack"}, "pruneOff": {"false", "true"}, "approval": {"required"},
 }
 
 var (
 	containerField = regexp.MustCompile(`^containers\[([^\]]+)\]\.?`)
-	canaryKeys     = strings.NewReplacer("].weight", "].setWeight", "].replicas", "].setReplicas", "].promote", "].pause")
 	leadingFields  = regexp.MustCompile(`^(\w+)(\.\w+)?`)
 )
 
 // ComposeKey returns the key in a Compose file for the path of a service's field, such as healthcheck.test[3] for
 // containers[web].health.test[3]. The key of a service that is joined to it starts with services.NAME.
 func ComposeKey(service, path string) string {
-	if strings.HasPrefix(path, "canary[") {
-		path = canaryKeys.Replace(path)
+	list, _, _ := strings.Cut(path, "[")
+	for _, part := range nestedKeys[list] {
+		path = strings.Replace(path, part[0], part[1], 1)
 	}
 	prefix := ""
 	if m := containerField.FindStringSubmatch(path); m != nil {
@@ -80,6 +109,29 @@ func ComposeKey(service, path string) string {
 		}
 	}
 	return strings.TrimSuffix(prefix+path, ".")
+}
+
+// AsWritten returns a changed field with the key and the Boolean values that users write. service is empty for a setting
+// of the stack. Formats other than Compose share only the keys of a rollout.
+func AsWritten(c manifest.Change, service string, isCompose bool) manifest.Change {
+	key := ComposeKey(service, c.Path)
+	switch extension, isExtension := strings.CutPrefix(key, "x-gitops.rollout."); {
+	case service == "":
+		key = cmp.Or(stackKeys[c.Path], c.Path)
+	case !isCompose && isExtension:
+		key = extension
+	case !isCompose:
+		return c
+	}
+	values, isFlag := flagValues[c.Path[strings.LastIndex(c.Path, ".")+1:]]
+	switch {
+	case isFlag && c.New == "true":
+		c.Old, c.New = values[1], values[0]
+	case isFlag && c.Old == "true":
+		c.Old, c.New = values[0], values[1]
+	}
+	c.Path = key
+	return c
 }
 
 // RunsCompose reports whether the services of a stack come from Compose files. A release does not record its format,

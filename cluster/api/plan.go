@@ -48,6 +48,8 @@ func PreviewOf(v *state.View, b *manifest.Bundle, steps []plan.Step) Preview {
 		})
 	}
 	p.addMachines(v, b)
+	p.addBlocked(v, b)
+	p.addOverriding(v)
 	return p
 }
 

@@ -59,6 +59,8 @@ type StackDetail struct {
 	CanResume bool `json:"canResume,omitempty"`
 	// Label is the result of [LabelOf].
 	Label string `json:"label,omitempty"`
+	// Compose is set if the stack comes from Compose files; see [ComposeKey].
+	Compose bool `json:"compose,omitempty"`
 	// Preconditions has those of approve, resume, unpin and both kinds of rollback.
 	Preconditions Preconditions `json:"preconditions,omitempty"`
 }
@@ -121,6 +123,7 @@ func stackDetailOf(_ context.Context, r Reader, q StackQuery) (StackDetail, erro
 		Causes:       Causes(st.Concerns),
 		Label:        LabelOf(&stackStatus),
 		CanResume:    stack.Suspended != nil,
+		Compose:      RunsCompose(v, q.Stack),
 	}
 	d.Preconditions = preconditionsOf(v, q.Stack, "", OpApprove, OpResume, OpUnpin, OpRollback, RollBackWithData.Kind)
 	for _, o := range stack.History {

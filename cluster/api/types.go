@@ -325,6 +325,10 @@ type Preview struct {
 	InDocker []string `json:"inDocker,omitempty"`
 	// Known lists those Problems and Findings that the deployed revision has too, in stacks that the plan leaves alone.
 	Known []manifest.Problem `json:"known,omitempty"`
+	// Blocked has the changes of the services that policy keeps from becoming steps.
+	Blocked []plan.Step `json:"blocked,omitempty"`
+	// Overriding names the stored plain variables, if there are no steps. An edit of their values in Git has no effect.
+	Overriding []string `json:"overriding,omitempty"`
 }
 
 // ChartChange names the chart and version of a Helm release before and after a plan.

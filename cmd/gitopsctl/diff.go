@@ -189,7 +189,18 @@ func (c *cli) writeSides(d api.TaskDrift) {
 		}
 		if d.Compose && d.Service != "" && (f.Kind == api.DriftField || strings.HasPrefix(f.Path, "containers[")) {
 			f.Have, f.Want = report.ComposeValue(f.Path, f.Have), report.ComposeValue(f.Path, f.Want)
-			f.Path = api.ComposeKey(d.Service, f.Path)
+		}
+		if f.Kind == api.DriftField || strings.HasPrefix(f.Path, "containers[") {
+			written := api.AsWritten(manifest.Change{Path: f.Path, Old: f.Have, New: f.Want}, d.Service, d.Compose)
+			f.Path, f.Have, f.Want = written.Path, written.Old, written.New
+		}
+		if isWhole := f.Path == "" && f.Have+f.Want == "defined"; isWhole {
+			text := "in Git, but not deployed"
+			if f.Want == "" {
+				text = "deployed, but no longer in Git"
+			}
+			fmt.Fprintln(c.out, "  "+c.paint(report.Warn, text))
+			continue
 		}
 		label := f.Kind
 		if f.Kind == "stranger" {

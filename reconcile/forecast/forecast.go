@@ -66,6 +66,9 @@ func ForUsers(v *state.View, in accept.Intake, now plan.Now, simulate Simulator)
 		if spec != nil {
 			s.Warnings = append(s.Warnings, jointDowntime(revision, s, spec, p.Steps)...)
 		}
+		if spec != nil && s.Changes() && s.Volume == "" && len(s.Fields) > 0 {
+			s.Warnings = append(s.Warnings, serviceGuardWarnings(v, s.Stack, spec.Service(s.Service))...)
+		}
 		s.Warnings = append(s.Warnings, pendingTakeoverDowntime(revision, &s, p.Steps)...)
 		if spec != nil && s.Action == plan.ActCreate && spec.Service(s.Service) != nil {
 			s.Reason.Message += describePorts(spec.Service(s.Service).Ports)

@@ -16,6 +16,9 @@ func notesOf(p api.Preview) (notes []string) {
 	if i := slices.IndexFunc(p.Problems, isHeadCommit); i >= 0 {
 		notes = append(notes, p.Problems[i].Message+".")
 	}
+	if len(p.Overriding) > 0 {
+		notes = append(notes, "Stored variables override any value in Git: "+state.ListSome(p.Overriding)+". See `gitopsctl var ls`.")
+	}
 	notes = append(notes, p.Checkpoints...)
 	notes = append(notes, p.Machines...)
 	if len(p.InDocker) > 0 {

@@ -257,14 +257,11 @@ func indented(text, margin string) string {
 func fieldsOf(p api.Preview, s plan.Step) (out []manifest.Change) {
 	for _, f := range s.Fields {
 		f = f.Mask()
-		if s.Service != "" && slices.Contains(p.Compose, s.Stack) {
+		isCompose := slices.Contains(p.Compose, s.Stack)
+		if s.Service != "" && isCompose || strings.HasPrefix(f.Path, "canary") { // other formats have the same steps
 			f.Old, f.New = ComposeValue(f.Path, f.Old), ComposeValue(f.Path, f.New)
-			f.Path = api.ComposeKey(s.Service, f.Path)
-		} else if strings.HasPrefix(f.Path, "canary") { // other formats have the same keys
-			f.Old, f.New = ComposeValue(f.Path, f.Old), ComposeValue(f.Path, f.New)
-			f.Path = strings.TrimPrefix(api.ComposeKey(s.Service, f.Path), "x-gitops.rollout.")
 		}
-		out = append(out, f)
+		out = append(out, api.AsWritten(f, s.Service, isCompose))
 	}
 	return out
 }
@@ -273,6 +270,9 @@ func fieldsOf(p api.Preview, s plan.Step) (out []manifest.Change) {
 func ComposeValue(path, value string) string {
 	if steps, isCanary := canaryValue(path, value); isCanary {
 		return steps
+	}
+	if path == "containerFiles" && value != "" {
+		return strconv.FormatBool(value == strconv.Quote(string(manifest.KeepFiles)))
 	}
 	var ports []manifest.Port
 	isList, isOne := path == "ports", strings.HasPrefix(path, "ports[") && strings.HasSuffix(path, "]")

@@ -86,6 +86,7 @@ export interface Stack extends StackState {
   rollbackTargets?: string[];
   canResume?: boolean;
   pending?: Preview;
+  compose?: boolean;
   preconditions?: Record<string, string>;
   sites?: Site[];
 }

@@ -1,8 +1,8 @@
 import { useState } from "preact/hooks";
 import { post } from "../api/client";
-import { composeKey } from "../api/compose";
+import { asWritten } from "../api/compose";
 import { useLoader } from "../api/query";
-import type { Change, PlanStep, Preview } from "../api/types";
+import type { Change, PlanStep, Preview, Stack } from "../api/types";
 import { usePaging } from "./layout";
 import { NodeFilter } from "./NodeFilter";
 import { Badge, Message } from "./text";
@@ -50,8 +50,12 @@ export function useRevisionPlan(source: string | undefined, ref = "") {
 
 /** Returns the changed fields of a step, named as in the stack's files. */
 function fieldsOf({ compose }: Preview, { stack = "", service, fields }: PlanStep) {
-  if (!service || !compose?.includes(stack)) return fields;
-  return fields?.map((field) => ({ ...field, path: composeKey(service, field.path) }));
+  return fields?.map((field) => asWritten(field, service, compose?.includes(stack)));
+}
+
+/** Returns what the rollout of a service changes, named as in the stack's files. */
+export function rolloutChanges({ details, compose }: Stack, service = "") {
+  return details[service]?.changes?.map((change) => asWritten(change, service, compose));
 }
 
 export function Plan({ preview, stack }: { preview: Preview; stack?: string }) {

@@ -7,7 +7,7 @@ import { useCluster } from "../cluster";
 import { count } from "../format";
 import { Confirm } from "./Action";
 import { dialog } from "./overlay";
-import { Diff, Plan } from "./Plan";
+import { Diff, Plan, rolloutChanges } from "./Plan";
 import { CommitID, Message, RestoreWarnings, Time } from "./text";
 
 interface Props {
@@ -200,14 +200,16 @@ export function ConfirmAbort({ operation }: Props) {
   const [rollout, shown] = useRollout(operation);
   return (
     <Confirm operation={shown} effect={rollout} danger>
-      {({ service, detail }) => (
+      {({ stack, service }) => (
         <>
           <p>
             This ends the rollout of <CommitID revision={service?.revision} />, which has updated{" "}
             {count(service?.updated ?? 0, "task")} so far, and returns {operation.service} to the previous version.
             Services that roll back with it return too.
           </p>
-          <Diff changes={detail?.changes?.map((c) => ({ path: c.path, old: c.new, new: c.old }))} />
+          <Diff
+            changes={rolloutChanges(stack, operation.service)?.map((c) => ({ path: c.path, old: c.new, new: c.old }))}
+          />
         </>
       )}
     </Confirm>
@@ -237,7 +239,7 @@ export function ConfirmPromotion({ operation }: Props) {
             This {describePromotion(operation, detail)}, and continues to roll out{" "}
             <CommitID revision={service?.revision} />:
           </p>
-          <Diff changes={detail?.changes} />
+          <Diff changes={rolloutChanges(stack, operation.service)} />
         </>
       )}
     </Confirm>

@@ -1,6 +1,6 @@
 import { stripControls, styledSpans } from "../ansi";
 import { get } from "../api/client";
-import { composeKey } from "../api/compose";
+import { asWritten } from "../api/compose";
 import { useLoader, useQuery } from "../api/query";
 import type { Difference, Stack, TaskDrift } from "../api/types";
 import { useCluster } from "../cluster";
@@ -44,17 +44,16 @@ const isUnchecked = ({ drift }: Pick<TaskDrift, "drift">) => drift[0]?.kind === 
 
 function Sides({ drift, service, compose }: Omit<TaskDrift, "task">) {
   if (isUnchecked({ drift })) return <Message text={`Could not be checked: ${drift[0]?.have}`} />;
-  const keyOf = (path = "") => (compose && service ? composeKey(service, path) : path);
+  const [first] = drift;
+  if (!first?.path && first?.have === "defined") return <p>Deployed, but no longer in Git.</p>;
+  if (!first?.path && first?.want === "defined") return <p>In Git, but not deployed.</p>;
   const labelOf = (kind: string) => (kind === "stranger" ? "unmanaged interface" : kind);
-  const changes = drift.map(({ kind, path, want, have }) =>
-    kind === "file"
-      ? { path: "mounted files (- running, + Git)", diff: have }
-      : {
-          path: kind === "field" ? keyOf(path) : `${labelOf(kind)} ${path ?? ""}`,
-          old: have || "none",
-          new: want || "none",
-        },
-  );
+  const changes = drift.map(({ kind, path = "", want, have }) => {
+    if (kind === "file") return { path: "mounted files (- running, + Git)", diff: have };
+    const sides = { path: `${labelOf(kind)} ${path}`, old: have, new: want };
+    const change = kind === "field" ? asWritten({ ...sides, path }, service, compose) : sides;
+    return { ...change, old: change.old || "none", new: change.new || "none" };
+  });
   return <Diff changes={changes} labels={["running: ", "Git: "]} />;
 }
 

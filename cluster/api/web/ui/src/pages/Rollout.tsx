@@ -4,7 +4,7 @@ import { Action } from "../components/Action";
 import { sampleInterval } from "../components/Chart";
 import { Card, Empty } from "../components/layout";
 import { TrafficCharts, UsageCharts } from "../components/metrics";
-import { Diff } from "../components/Plan";
+import { Diff, rolloutChanges } from "../components/Plan";
 import { Message } from "../components/text";
 import { count } from "../format";
 import { href } from "../router";
@@ -81,7 +81,14 @@ function Weights({ names, stable, canary, traffic }: WeightsProps) {
   );
 }
 
-function Rollout({ service, detail, traffic }: { service: Service; detail: ServiceDetail; traffic: Query<Traffic> }) {
+interface RolloutProps {
+  stack: Stack;
+  service: Service;
+  detail: ServiceDetail;
+  traffic: Query<Traffic>;
+}
+
+function Rollout({ stack, service, detail, traffic }: RolloutProps) {
   const target = { stack: service.stack, service: service.name };
   const isRollback = service.step === "rollback";
   const names: [string, string] = detail.steps ? ["Stable", "Canary"] : ["Old", "New"];
@@ -113,7 +120,7 @@ function Rollout({ service, detail, traffic }: { service: Service; detail: Servi
           canary={canary.length}
           traffic={detail.steps && traffic.data?.weight}
         />
-        <Diff changes={detail.changes} />
+        <Diff changes={rolloutChanges(stack, service.name)} />
       </div>
       {traffic.data && <TrafficCharts traffic={traffic} names={names} />}
       <UsageCharts scope={{ stack: service.stack }} groups={{ [names[0]]: stable, [names[1]]: canary }} />
@@ -138,7 +145,15 @@ export function Rollouts({ stack }: { stack: Stack }) {
         const detail = stack.details[service.name];
         const data = traffic.data?.find((t) => t.service === service.name);
         return (
-          detail && <Rollout key={service.name} service={service} detail={detail} traffic={{ ...traffic, data }} />
+          detail && (
+            <Rollout
+              key={service.name}
+              stack={stack}
+              service={service}
+              detail={detail}
+              traffic={{ ...traffic, data }}
+            />
+          )
         );
       })}
     </>
