@@ -75,7 +75,7 @@ func AdviseLogs(stack string, why state.Reason) string {
 func AdviseOnErrors(s *state.Stack, why state.Reason) string {
 	advice := AdviseLogs(s.Name, why) + ", and " + correctionOf(s.Name, s.Outcome.Trigger)
 	canBeUndone := s.Outcome.Trigger.Kind == "" || s.Outcome.Trigger.Digests != ""
-	if len(s.History) > 0 && canBeUndone && !WentBack(*s) {
+	if len(s.History) > 0 && canBeUndone && !WentBack(*s) && s.Outcome.Kind != state.RolledBack {
 		advice += " or run `gitopsctl rollback " + s.Name + "`"
 	}
 	return advice
