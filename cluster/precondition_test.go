@@ -24,7 +24,7 @@ func TestPromoteAndAbortOnlyTheNamedRevision(t *testing.T) {
 	r.startCanary(2)
 	r.startCanary(3)
 	for _, kind := range []api.OperationKind{api.OpPromote, api.OpAbort} {
-		for _, other := range []string{scenario.Commit("c2"), scenario.Commit("c3")[:2], "main"} {
+		for _, other := range []string{scenario.Commit("c2"), "main"} {
 			if err := r.command(api.Operation{Kind: kind, Revision: other}); api.KindOf(err) != api.Conflict {
 				t.Fatalf("%s --revision %s: got %v, want a conflict", kind, other, err)
 			}

@@ -111,22 +111,14 @@ func (c *Commands) controlRollout(ctx context.Context, r feature.Request) (api.R
 	return r.CommitItems(ctx, rev, message, items...)
 }
 
-// minCommitPrefix keeps a short tag from matching the first digits of a commit.
-const minCommitPrefix = 4
-
 // isRolloutOf reports whether a commit or tag names the target of a service. That is the revision that has changed the
 // service, or the stack's later one that has left it alone. An empty name matches any.
 func isRolloutOf(v *state.View, stack, service, name string) bool {
 	s := v.Stacks.Ref(stack).Value
-	source, _ := v.Sources.Get(s.Source)
-	followsTags := source.Value.Tag != "" || source.Value.TagRange != ""
-	isNamed := func(rev manifest.Revision) bool {
-		return followsTags && rev.Ref == name || len(name) >= minCommitPrefix && strings.HasPrefix(rev.Commit, name)
-	}
 	svc, _ := v.Services.Get(state.ServiceKey(stack, service))
 	applied := v.AppliedRelease(&s)
 	isApplied := applied != nil && applied.Services[service] == svc.Value.Target
-	return name == "" || isNamed(svc.Value.Revision) || isApplied && isNamed(s.Applied.Revision)
+	return svc.Value.Revision.HasName(name) || isApplied && s.Applied.Revision.HasName(name)
 }
 
 // retry tries again whatever has failed in a stack or service.

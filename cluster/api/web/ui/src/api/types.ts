@@ -40,9 +40,6 @@ export interface Source {
   name: string;
   url: string;
   state: string;
-  branch?: string;
-  tag?: string;
-  tagRange?: string;
   seen?: Revision;
   accepted?: Revision;
   waiting?: Reason[];

@@ -1,5 +1,5 @@
 import type { ComponentChildren } from "preact";
-import type { Revision, Source } from "../api/types";
+import type { Revision } from "../api/types";
 import { useCluster } from "../cluster";
 import { formatDuration, humanize } from "../format";
 import { href, logsHref } from "../router";
@@ -30,18 +30,10 @@ export function Time({ at }: { at?: string }) {
   );
 }
 
-/** A revision does not say whether its ref is a branch or a tag, but only sources that follow tags have other refs. */
-function tagOf({ ref }: Revision, sources: Source[]) {
-  const followsTags = ({ tag, tagRange }: Source) => Boolean(tag || tagRange);
-  const isBranch = sources.some((s) => !followsTags(s) && [s.branch, s.seen?.ref].includes(ref));
-  return sources.some(followsTags) && !isBranch ? ref : undefined;
-}
-
-/** Shows a commit, after its tag if its source follows tags. */
+/** Shows a commit, after its tag if that is a version, like manifest.Revision.Short. */
 export function CommitID({ revision }: { revision?: Revision }) {
-  const { sources } = useCluster().overview;
   if (!revision?.commit) return <Dash />;
-  const tag = tagOf(revision, sources);
+  const tag = revision.ref?.match(/^(v\d|\d+\.\d).*/)?.[0];
   return (
     <>
       {tag && [<strong>{tag}</strong>, " "]}
