@@ -7,7 +7,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/images"
-	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
+	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/sites"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -144,8 +144,7 @@ func (s *serviceRun) selectSteps(svc, before *state.Service) {
 		return n.IsCanary
 	})
 	isFailing := func(site state.Site) bool { return site.Service == s.service && site.Grade == state.SiteFailing }
-	u.hasNeverWorked = lookup.Release(s.v, deployment.LastWorking(&s.next)).Services[s.service] == "" &&
-		slices.ContainsFunc(sites.Of(s.v, s.name), isFailing)
+	u.hasNeverWorked = change.StableSpec(s.v, &s.next, s.service) == "" && slices.ContainsFunc(sites.Of(s.v, s.name), isFailing)
 	for _, rule := range stepRules {
 		if rule.applies(&u) {
 			rule.apply(&u, svc)
