@@ -51,7 +51,8 @@ type serviceRun struct {
 	donors     map[*manifest.Service][]string // the latest result of portDonors
 	imageWaits []state.Change                 // see trackImageWait
 
-	unchangedGens []int // of the tasks that this plan creates with a version that already runs
+	preparedTasks []*state.Task // that this plan creates to start later
+	unchangedGens []int         // of the tasks that this plan creates with a version that already runs
 
 	placedBecause   string   // explains the node of the next task
 	recordedVolumes []string // keys of the volume records in the service's item

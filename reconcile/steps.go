@@ -41,6 +41,7 @@ var serviceSteps = []decisionStep[serviceDraft]{
 	{do: (*serviceDraft).resetFindings},
 	{do: (*serviceDraft).runTaskSteps},
 	{do: (*serviceDraft).withholdNewTasks, dryRun: skips},
+	{do: (*serviceDraft).trackGap, dryRun: skips},
 	{do: (*serviceDraft).trackProbation, dryRun: skips},
 	{do: (*serviceDraft).rotateStableSpec, dryRun: skips},
 	{do: (*serviceDraft).beginReview, dryRun: skips},

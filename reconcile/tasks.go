@@ -309,6 +309,7 @@ func (s *serviceRun) assignTask(
 	}
 	if m.Ready {
 		t.Desired = state.DesiredReady
+		s.preparedTasks = append(s.preparedTasks, t)
 	}
 	s.board().Take(node, s.key, target)
 	s.noteCreated(t, target)

@@ -149,14 +149,14 @@ func attributes(b []byte) map[uint16][]byte {
 
 // deleteStaleFlows deletes the conntrack entries that would bypass a change of the published ports.
 //
-// A UDP client that keeps sending keeps its entry, and with it a removed backend. An entry created before a port was
+// A client that repeats a datagram or a SYN keeps its entry, and with it a removed backend. An entry from before a port was
 // published prevents DNAT of its packets. Established TCP entries are kept, so that connections to a program on the
 // host survive.
 func (m *Manager) deleteStaleFlows(before, after []Service) error {
 	f := &staleFlows{gone: map[target]bool{}, published: map[Port]bool{}}
 	for _, e := range entries(before) {
 		for _, b := range e.backends {
-			if e.Protocol == UDP {
+			if e.Protocol != SCTP {
 				f.gone[target{e.Protocol.number(), netip.AddrPortFrom(b, e.Target)}] = true
 			}
 		}
@@ -187,6 +187,12 @@ func deleteFlows(f netlink.CustomConntrackFilter) error {
 	return nil
 }
 
+// canMove reports whether the next packet of a flow may go to another backend: it is no TCP connection, or only a SYN.
+func canMove(f *netlink.ConntrackFlow) bool {
+	tcp, hasState := f.ProtoInfo.(*netlink.ProtoInfoTCP)
+	return f.Forward.Protocol != unix.IPPROTO_TCP || hasState && tcp.State == nl.TCP_CONNTRACK_SYN_SENT
+}
+
 type target struct {
 	proto uint8
 	at    netip.AddrPort
@@ -207,7 +213,7 @@ func (s *staleFlows) MatchConntrackFlow(f *netlink.ConntrackFlow) bool {
 	}
 	proto := f.Forward.Protocol
 	if s.gone[target{proto, netip.AddrPortFrom(src, f.Reverse.SrcPort)}] {
-		return true
+		return canMove(f)
 	}
 	if src != dst || f.Reverse.SrcPort != f.Forward.DstPort {
 		return false // already translated by NAT

@@ -86,7 +86,7 @@ func matchIPv4(offset uint32, value ...byte) []expr.Any {
 
 // matchFlags matches the TCP segments that have exactly some of the flags in a mask.
 func matchFlags(mask, flags byte) []expr.Any {
-	return append(matchProtocol(unix.IPPROTO_TCP), loadHeader(expr.PayloadBaseTransportHeader, 13, 1),
+	return append(matchProtocol(unix.IPPROTO_TCP), loadHeader(expr.PayloadBaseTransportHeader, offsetFlags, 1),
 		&expr.Bitwise{SourceRegister: 1, DestRegister: 1, Len: 1, Mask: []byte{mask}, Xor: []byte{0}}, compare(expr.CmpOpEq, []byte{flags}))
 }
 
@@ -95,6 +95,14 @@ const (
 	offsetTTL         = 8
 	offsetSource      = 12
 	offsetDestination = 16
+)
+
+// Offsets in the TCP header. Those of the ports hold for UDP and SCTP too.
+const (
+	offsetSourcePort      = 0
+	offsetDestinationPort = 2
+	offsetSequence        = 4
+	offsetFlags           = 13
 )
 
 // Contact says with what a task has exchanged data.

@@ -47,6 +47,8 @@
 // overlay works and follows the path MTU (probe.go). [Manager.SetPolicy] filters connections (policy.go) and source
 // addresses (guard.go), and keeps the tasks of different machines apart (machines.go).
 //
+// [Manager.SetWait] makes new connections wait in the namespace of a task that cannot answer yet (waiting.go).
+//
 // [Manager.SetIPv6] gives tasks IPv6 addresses (ipv6.go). The keeper's proxy serves published ports on the host's IPv6
 // addresses.
 package network

@@ -1,63 +1,67 @@
 package network
 
 import (
-	"encoding/binary"
-	"fmt"
+	"context"
 	"net/netip"
-	"os"
+	"slices"
 	"time"
 
-	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
+
+	"github.com/gitopsd/gitopsd/sync/plain/ctxtime"
 )
 
 // This file tells the connections that wait for their client from those that wait for the task.
 
-// diagInfo is INET_DIAG_INFO, whose value is a struct tcp_info.
-const diagInfo = 2
+// openStates are those of a TCP connection whose client may still send a request.
+const openStates = 1<<unix.BPF_TCP_ESTABLISHED | 1<<unix.BPF_TCP_FIN_WAIT2
 
 // IdleClients returns the peers of a task's TCP connections that have no request in progress, as far as the kernel can
 // tell: the task has sent last, and nothing has happened for the time quiet.
 func (m *Manager) IdleClients(task string, quiet time.Duration) (map[netip.AddrPort]bool, error) {
-	var sockets [][]byte
-	err := inNamespace(m.pin(task), false, func(_, _ *os.File) error {
-		for _, family := range []byte{unix.AF_INET, unix.AF_INET6} {
-			const states = 1<<unix.BPF_TCP_ESTABLISHED | 1<<unix.BPF_TCP_FIN_WAIT2
-			found, err := dumpSockets(family, TCP, states, 1<<(diagInfo-1))
-			if err != nil {
-				return err
-			}
-			sockets = append(sockets, found...)
+	return m.findPeers(task, func(s *tcpSocket) bool { return s.isIdle(quiet) })
+}
+
+// AnsweredClients is [Manager.IdleClients] without any wait, so it includes a response that has only begun.
+func (m *Manager) AnsweredClients(task string) (map[netip.AddrPort]bool, error) {
+	return m.findPeers(task, func(s *tcpSocket) bool { return s.isIdle(0) || !s.hasQueuedData && hasSentLast(&s.info) })
+}
+
+func (m *Manager) findPeers(task string, matches func(*tcpSocket) bool) (map[netip.AddrPort]bool, error) {
+	peers := map[netip.AddrPort]bool{}
+	return peers, m.visitSockets(task, openStates, func(s *tcpSocket) error {
+		if matches(s) {
+			peers[s.peer] = true
 		}
 		return nil
 	})
-	if err != nil {
-		return nil, fmt.Errorf("list the connections of %s: %w", task, err)
-	}
-	idle := map[netip.AddrPort]bool{}
-	for _, socket := range sockets {
-		if len(socket) >= diagMessageSize && isIdleSocket(socket, quiet) {
-			idle[netip.AddrPortFrom(diagAddress(socket, 24), binary.BigEndian.Uint16(socket[6:]))] = true
-		}
-	}
-	return idle, nil
 }
 
-// isIdleSocket reads a struct inet_diag_msg with its attributes.
-func isIdleSocket(socket []byte, quiet time.Duration) bool {
-	if socket[1] == unix.BPF_TCP_FIN_WAIT2 { // the task has closed it, and the client has received everything
-		return true
+// ResetIdle resets those connections of [Manager.IdleClients] that come from some addresses.
+func (m *Manager) ResetIdle(task string, from []netip.Addr, quiet time.Duration) error {
+	return m.resetSockets(task, openStates, func(s *tcpSocket) bool { return slices.Contains(from, s.peer.Addr()) && s.isIdle(quiet) })
+}
+
+// resetUnused resets the released connections on which neither side sends anything. A proxy dials for each waiting
+// request, but uses only some of those connections. The others would each block a worker of a server such as gunicorn.
+func (m *Manager) resetUnused(ctx context.Context, task string, released map[connection]bool) {
+	const silence, interval, watched = 500 * time.Millisecond, 125 * time.Millisecond, 3 * time.Second
+	isUnused := func(s *tcpSocket) bool {
+		return released[connection{s.peer, s.local}] && s.info.Data_segs_in+s.info.Data_segs_out == 0 && s.isIdle(silence)
 	}
-	hasQueuedData := binary.NativeEndian.Uint64(socket[56:]) != 0 // in either direction
-	attributes, err := nl.ParseRouteAttrAsMap(socket[diagMessageSize:])
-	if hasQueuedData || err != nil || len(attributes[diagInfo].Value) == 0 {
-		return false
+	ctx, cancel := context.WithTimeout(ctx, watched)
+	defer cancel()
+	for pause := silence; ctxtime.Sleep(ctx, pause); pause = interval {
+		if err := m.resetSockets(task, 1<<unix.BPF_TCP_ESTABLISHED, isUnused); err != nil {
+			m.log.Debug("failed to reset unused connections", "task", task, "error", err) // the task may be gone
+			return
+		}
 	}
-	var info unix.TCPInfo
-	raw := make([]byte, binary.Size(info)) // its length depends on the kernel
-	copy(raw, attributes[diagInfo].Value)
-	_, err = binary.Decode(raw, binary.NativeEndian, &info)
-	return err == nil && isIdle(&info, quiet)
+}
+
+func (s *tcpSocket) isIdle(quiet time.Duration) bool {
+	isClosedByTask := s.state == unix.BPF_TCP_FIN_WAIT2 // the client has received everything
+	return isClosedByTask || !s.hasQueuedData && isIdle(&s.info, quiet)
 }
 
 func isIdle(info *unix.TCPInfo, quiet time.Duration) bool {
@@ -66,9 +70,12 @@ func isIdle(info *unix.TCPInfo, quiet time.Duration) bool {
 	if info.Data_segs_in == 0 { // opened ahead of time, as browsers do
 		return min(sinceSent, sinceReceived) >= quiet
 	}
-	// The kernel's clock is too coarse to order a quick response. Each request has at least one segment in return.
-	isAnsweredAtOnce := sinceSent == sinceReceived && info.Data_segs_out >= info.Data_segs_in
-	hasSentLast := info.Data_segs_out > 0 && (sinceSent < sinceReceived || isAnsweredAtOnce)
 	// A response that has taken long may be a stream, which continues after a similar pause.
-	return hasSentLast && sinceSent >= max(quiet, 2*(sinceReceived-sinceSent))
+	return hasSentLast(info) && sinceSent >= max(quiet, 2*(sinceReceived-sinceSent))
+}
+
+func hasSentLast(info *unix.TCPInfo) bool {
+	// The kernel's clock is too coarse to order a quick response. Each request has at least one segment in return.
+	isAnsweredAtOnce := info.Last_data_sent == info.Last_data_recv && info.Data_segs_out >= info.Data_segs_in
+	return info.Data_segs_out > 0 && (info.Last_data_sent < info.Last_data_recv || isAnsweredAtOnce)
 }

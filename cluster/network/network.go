@@ -101,6 +101,8 @@ type Manager struct {
 	recheckRemote    bool               // the next SetPublished looks for host programs on remote services' ports
 	paths            map[string]pathMTU // by node
 
+	rooms map[string]*waitingRoom // by task; only SetWait uses it
+
 	policy policyState
 	ipv6   ipv6State
 
@@ -133,7 +135,8 @@ func New(cfg Config, log *slog.Logger) (*Manager, error) {
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
 	}
-	return &Manager{cfg: cfg, log: log, wiring: make(chan struct{}, max(2, min(2*runtime.GOMAXPROCS(0), 8))), networks: map[string]bridge{}, veths: map[string][]string{}}, nil
+	return &Manager{cfg: cfg, log: log, wiring: make(chan struct{}, max(2, min(2*runtime.GOMAXPROCS(0), 8))), networks: map[string]bridge{}, veths: map[string][]string{},
+		rooms: map[string]*waitingRoom{}}, nil
 }
 
 // Prepare creates the directories, enables IPv4 forwarding and saves its previous value for Teardown, and adopts the
@@ -153,7 +156,7 @@ func (m *Manager) Prepare(ctx context.Context) (Neighbours, error) {
 	m.loadModule.Do(func() { m.loadBridgeNetfilter(ctx) })
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.bridgeNetfilter, m.recheckRemote = hasBridgeNetfilter(), true
+	m.bridgeNetfilter, m.recheckRemote = HasBridgeNetfilter(), true
 	links, err := dumpAll(netlink.LinkList)
 	if err != nil {
 		return Neighbours{}, fmt.Errorf("list the host's links: %w", err)

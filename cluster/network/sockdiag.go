@@ -2,6 +2,7 @@ package network
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"net/netip"
 	"os"
@@ -15,6 +16,7 @@ import (
 const (
 	diagRequestSize = 56 // struct inet_diag_req_v2
 	diagMessageSize = 72 // struct inet_diag_msg
+	diagInfo        = 2  // INET_DIAG_INFO, whose value is a struct tcp_info
 	diagV6Only      = 11 // INET_DIAG_SKV6ONLY
 )
 
@@ -83,4 +85,57 @@ func dumpSockets(family byte, protocol Protocol, states uint32, extensions byte)
 	query[2] = extensions
 	binary.NativeEndian.PutUint32(query[4:], states)
 	return queryKernel(unix.NETLINK_INET_DIAG, rawnetlink.Header{Type: nl.SOCK_DIAG_BY_FAMILY, Flags: rawnetlink.Dump}, query)
+}
+
+// tcpSocket is one end of a TCP connection.
+type tcpSocket struct {
+	local, peer   netip.AddrPort
+	state         byte
+	hasQueuedData bool // in either direction
+	info          unix.TCPInfo
+	message       []byte // struct inet_diag_msg
+}
+
+// visitSockets calls visit, in a task's namespace, for each of its TCP sockets that has one of the states.
+func (m *Manager) visitSockets(task string, states uint32, visit func(*tcpSocket) error) error {
+	return inNamespace(m.pin(task), false, func(_, _ *os.File) error {
+		var errs []error
+		for _, family := range []byte{unix.AF_INET, unix.AF_INET6} { // Java uses IPv6 sockets for IPv4
+			messages, err := dumpSockets(family, TCP, states, 1<<(diagInfo-1))
+			errs = append(errs, err)
+			for _, message := range messages {
+				if len(message) >= diagMessageSize {
+					errs = append(errs, visit(parseSocket(message)))
+				}
+			}
+		}
+		return errors.Join(errs...)
+	})
+}
+
+func parseSocket(message []byte) *tcpSocket {
+	s := &tcpSocket{
+		local: netip.AddrPortFrom(diagAddress(message, 8), binary.BigEndian.Uint16(message[4:])),
+		peer:  netip.AddrPortFrom(diagAddress(message, 24), binary.BigEndian.Uint16(message[6:])),
+		state: message[1], hasQueuedData: binary.NativeEndian.Uint64(message[56:]) != 0, message: message,
+	}
+	raw := make([]byte, binary.Size(s.info)) // its length depends on the kernel
+	copy(raw, attributes(message[diagMessageSize:])[diagInfo])
+	_, _ = binary.Decode(raw, binary.NativeEndian, &s.info) // raw has its size
+	return s
+}
+
+// resetSockets aborts the selected TCP connections of a task. The library's SocketDestroy ignores the kernel's response.
+func (m *Manager) resetSockets(task string, states uint32, isSelected func(*tcpSocket) bool) error {
+	return m.visitSockets(task, states, func(s *tcpSocket) error {
+		if !isSelected(s) {
+			return nil
+		}
+		request := binary.NativeEndian.AppendUint32([]byte{s.message[0], unix.IPPROTO_TCP, 0, 0}, states)
+		header := rawnetlink.Header{Type: nl.SOCK_DESTROY, Flags: rawnetlink.Acknowledge}
+		if _, err := queryKernel(unix.NETLINK_INET_DIAG, header, append(request, s.message[4:52]...)); err != nil && !gone(err) {
+			return fmt.Errorf("reset the connection to %s: %w", s.peer, err)
+		}
+		return nil
+	})
 }

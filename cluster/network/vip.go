@@ -128,12 +128,12 @@ func (v vipBackends) losesBackend(next vipBackends) bool {
 }
 
 // MatchConntrackFlow selects the flows to a virtual IP that do not lead to one of its backends.
-// It spares TCP connections, which end by themselves.
+// It spares the TCP connections that were answered, which end by themselves.
 func (v vipBackends) MatchConntrackFlow(f *netlink.ConntrackFlow) bool {
 	vip, _ := netip.AddrFromSlice(f.Forward.DstIP.To4())
 	backend, _ := netip.AddrFromSlice(f.Reverse.SrcIP.To4())
 	backends, isVIP := v[vip]
-	return isVIP && f.Forward.Protocol != unix.IPPROTO_TCP && !slices.Contains(backends, backend)
+	return isVIP && canMove(f) && !slices.Contains(backends, backend)
 }
 
 func isBalancingChain(name string) bool {
@@ -216,7 +216,8 @@ func maskWord(mask, xor uint32) *expr.Bitwise {
 
 const modprobeTimeout = 10 * time.Second
 
-func hasBridgeNetfilter() bool {
+// HasBridgeNetfilter reports whether br_netfilter is loaded. Without it, a virtual IP hides the addresses of local clients.
+func HasBridgeNetfilter() bool {
 	_, err := os.Stat(sysctlPath("net.bridge"))
 	return err == nil
 }
@@ -224,7 +225,7 @@ func hasBridgeNetfilter() bool {
 // loadBridgeNetfilter loads br_netfilter if it is missing. By default the module filters every
 // bridge, which could cut off virtual machines, so it is then limited to bridges that ask for it.
 func (m *Manager) loadBridgeNetfilter(ctx context.Context) {
-	if hasBridgeNetfilter() {
+	if HasBridgeNetfilter() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, modprobeTimeout)

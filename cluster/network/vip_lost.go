@@ -1,15 +1,11 @@
 package network
 
 import (
-	"encoding/binary"
-	"errors"
 	"fmt"
 	"net/netip"
-	"os"
 	"slices"
 
 	"github.com/vishvananda/netlink"
-	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
 )
 
@@ -54,49 +50,15 @@ func (m *Manager) resetLostFlows() error {
 	if err != nil {
 		return fmt.Errorf("list the host's links: %w", err)
 	}
+	const allStates = ^uint32(0)
+	isLost := func(s *tcpSocket) bool { return flows.found[connection{s.local, s.peer}] }
 	for _, l := range links {
 		if v, ok := m.parseVeth(l); ok && clients[v.Address] {
-			err := inNamespace(m.pin(v.task), false, func(_, _ *os.File) error { return abortSockets(flows.found) })
-			if err != nil {
+			if err := m.resetSockets(v.task, allStates, isLost); err != nil {
 				m.log.Warn("failed to abort connections to a lost node; they end when the task next sends",
 					"task", v.task, "error", err)
 			}
 		}
-	}
-	return nil
-}
-
-// abortSockets aborts those of the connections that belong to the current network namespace.
-func abortSockets(connections map[connection]bool) error {
-	var errs []error
-	for _, family := range []uint8{unix.AF_INET, unix.AF_INET6} { // Java uses IPv6 sockets for IPv4
-		sockets, err := dumpAll(func() ([]*netlink.Socket, error) { return netlink.SocketDiagTCP(family) })
-		errs = append(errs, err)
-		for _, s := range sockets {
-			client, _ := netip.AddrFromSlice(s.ID.Source.To4())
-			server, _ := netip.AddrFromSlice(s.ID.Destination.To4())
-			c := connection{netip.AddrPortFrom(client, s.ID.SourcePort), netip.AddrPortFrom(server, s.ID.DestinationPort)}
-			if connections[c] {
-				errs = append(errs, abortSocket(c, s.ID))
-			}
-		}
-	}
-	return errors.Join(errs...)
-}
-
-// abortSocket sends a struct inet_diag_req_v2. The library's SocketDestroy ignores the kernel's response.
-func abortSocket(c connection, id netlink.SocketID) error {
-	const allStates = ^uint32(0)
-	data := binary.NativeEndian.AppendUint32([]byte{unix.AF_INET, unix.IPPROTO_TCP, 0, 0}, allStates)
-	data = binary.BigEndian.AppendUint16(binary.BigEndian.AppendUint16(data, c.client.Port()), c.server.Port())
-	data = slices.Concat(data, c.client.Addr().AsSlice(), make([]byte, 12), c.server.Addr().AsSlice(), make([]byte, 12))
-	for _, word := range []uint32{id.Interface, id.Cookie[0], id.Cookie[1]} {
-		data = binary.NativeEndian.AppendUint32(data, word)
-	}
-	req := nl.NewNetlinkRequest(nl.SOCK_DESTROY, unix.NLM_F_ACK)
-	req.AddRawData(data)
-	if _, err := req.Execute(unix.NETLINK_INET_DIAG, 0); err != nil && !gone(err) {
-		return fmt.Errorf("abort the connection to %s: %w", c.server, err)
 	}
 	return nil
 }

@@ -1,13 +1,11 @@
 package network
 
 import (
-	"encoding/binary"
 	"net/netip"
 	"time"
 
 	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
-	"golang.org/x/sys/unix"
 )
 
 // This file refuses connections to a new task that has not answered its check, however a caller has found it.
@@ -15,6 +13,7 @@ import (
 const (
 	withheldTable = "withheld"
 	tcpSyn        = 0x02
+	tcpReset      = 0x04
 	tcpAck        = 0x10
 )
 
@@ -29,12 +28,8 @@ func (m *Manager) Withhold(task string, ports []uint16, admitted []netip.Addr, l
 		}
 		conn.AddTable(chain.Table)
 		conn.AddChain(chain)
-		set := &nftables.Set{Table: chain.Table, Name: "ports", KeyType: nftables.TypeInetService, HasTimeout: true}
-		var elements []nftables.SetElement
-		for _, port := range ports {
-			elements = append(elements, nftables.SetElement{Key: binary.BigEndian.AppendUint16(nil, port), Timeout: lifetime})
-		}
-		if err := conn.AddSet(set, elements); err != nil {
+		set, err := addPortSet(conn, chain.Table, "ports", ports, lifetime)
+		if err != nil {
 			return err
 		}
 		leave := []expr.Any{verdict(expr.VerdictReturn, "")}
@@ -45,10 +40,8 @@ func (m *Manager) Withhold(task string, ports []uint16, admitted []netip.Addr, l
 				addTaskRule(conn, chain, matchIPv4(offsetSource, addr.AsSlice()...), leave)
 			}
 		}
-		addTaskRule(conn, chain, matchFlags(tcpSyn|tcpAck, tcpSyn), []expr.Any{
-			loadHeader(expr.PayloadBaseTransportHeader, 2, 2), &expr.Lookup{SourceRegister: 1, SetName: set.Name, SetID: set.ID},
-			&expr.Reject{Type: unix.NFT_REJECT_TCP_RST},
-		})
+		addTaskRule(conn, chain, matchFlags(tcpSyn|tcpAck, tcpSyn),
+			matchSet(expr.PayloadBaseTransportHeader, offsetDestinationPort, set), refuse(TCP))
 		return conn.Flush()
 	})
 }

@@ -110,6 +110,7 @@ func (w *Worker) assignments(view *state.View) []converge.Assignment {
 		a := converge.Assignment{Task: t.Value, Spec: spec.Value.Service}
 		a.Joined = joinedRequests(view, &a)
 		a.IsWorker = converge.IsWorker(view, &a.Task)
+		a.AwaitsClients = state.AwaitsClients(view, &a.Task)
 		if r, ok := view.Reports.Get(id); ok {
 			a.Last = r.Value
 		}

@@ -2,6 +2,7 @@ package worker
 
 import (
 	"context"
+	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/network/reach"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
@@ -11,13 +12,15 @@ import (
 
 // This file connects the loop to package reach.
 
-func (w *Worker) makeReachable(ctx context.Context, view *state.View, assigned []converge.Assignment) {
+// makeReachable updates the network, and returns when to do so again, or zero.
+func (w *Worker) makeReachable(ctx context.Context, view *state.View, assigned []converge.Assignment) time.Time {
 	result := w.reach.Update(ctx, reach.Pass{
 		View: view, Assigned: assigned, Networks: w.networks, Reports: w.lastReports, IsBehind: w.isBehind,
 	})
 	w.pendingEvents = append(w.pendingEvents, result.Events...)
 	w.reportUnpublished(result.Unpublished, assigned)
 	w.updateHostNames(assigned, result.HostNames)
+	return result.Wake
 }
 
 // reportUnpublished adds to the reports of running tasks which of their host ports leads somewhere else.

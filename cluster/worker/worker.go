@@ -276,7 +276,7 @@ func (w *Worker) step(ctx context.Context, group *sync.WaitGroup, view *state.Vi
 	w.reportSockets(ctx, group, view, assigned)
 	out.Wake = earliest(out.Wake, w.reportMemoryKills(ctx, group, view, assigned, now))
 	out.Wake = earliest(out.Wake, w.trustOwnReports(view, now))
-	w.makeReachable(ctx, w.routingView(view), assigned)
+	out.Wake = earliest(out.Wake, w.makeReachable(ctx, w.routingView(view), assigned))
 	w.publishNetworkHealth()
 	w.forgetUnassigned(byID)
 	for _, a := range w.withoutEarlyCreations(out.Actions, byID) {

@@ -43,6 +43,8 @@ type Assignment struct {
 	SparesUnhealthy bool
 	// IsWorker is [IsWorker] for its service.
 	IsWorker bool
+	// AwaitsClients is [state.AwaitsClients]. Such a task is prepared only once it has its network namespace.
+	AwaitsClients bool
 	// KeepsNodeLookups is set while it has a running container that was created when the node sent all its DNS queries.
 	KeepsNodeLookups bool
 	// Lease is when an exclusive task's lease expires, on the node's clock. It cannot start without one.

@@ -56,6 +56,8 @@ func (p *taskPlanner) planCreate(rep state.Report, attempt, streak, failures int
 	isDeferred := p.a.Desired != state.DesiredRun && (awaitsFiles || isJoined || p.a.Backup != "" || p.sharesAddress())
 	hasFetched := p.a.IsAuthorized || len(p.mem.Images) > 0 || rep.Phase == state.PhaseCreated
 	switch {
+	case isDeferred && p.a.AwaitsClients:
+		return p.planAttach(rep)
 	case isDeferred && p.a.Spec.Node != "" && !hasFetched:
 		p.emit(Pull, Action{}) // a listed task must need nothing more of other machines once the old one stops
 		return rep

@@ -101,7 +101,7 @@ func (c *Catalog) discover(v *state.View, files change.MountedFiles) {
 			m.listedFor = d.machine
 			if old := v.FindSpec(d.stable); old != nil && d.stable != d.spec {
 				m.stable = &member{key: d.key, spec: old}
-				if readsLabels(old) {
+				if IsProxy(old) {
 					m.stable.proxyFiles = readProxyFiles(old, files)
 				}
 			}

@@ -413,7 +413,7 @@ func hiddenHosts(old, next *manifest.Service, b *manifest.Bundle) []string {
 		}
 	}
 	add(next, func(h host) bool { return isRead(h, old) })
-	for i := 0; readsLabels(old) && i < len(specs); i++ {
+	for i := 0; IsProxy(old) && i < len(specs); i++ {
 		add(specs[i], func(h host) bool { return runsProxy(old, h.program) && change.MayShareMachine(old, specs[i]) })
 	}
 	return state.Keys(hidden)

@@ -59,7 +59,8 @@ func (m *member) fitFor(owner *member, h *host) int {
 	return 2*count(change.SharesNetwork(m.spec, owner.spec)) + count(mayHaveEntryPoint)
 }
 
-func readsLabels(spec *manifest.Service) bool {
+// IsProxy reports whether a service looks like Traefik or Caddy, which read the labels of others.
+func IsProxy(spec *manifest.Service) bool {
 	return runsProxy(spec, traefik) || runsProxy(spec, caddy)
 }
 
@@ -83,7 +84,7 @@ func ProxiesOf(v *state.View, sourceName string, spec *manifest.Service) (keys [
 			continue
 		}
 		for _, other := range lookup.Specs(v, lookup.Applied(v, name)) {
-			if readsLabels(other) && change.MayShareMachine(other, spec) {
+			if IsProxy(other) && change.MayShareMachine(other, spec) {
 				proxies = append(proxies, newMember(state.ServiceKey(name, other.Name), other, nil))
 			}
 		}

@@ -45,6 +45,11 @@ func runsProxy(spec *manifest.Service, program string) bool {
 	})
 }
 
+// IsDockerTraefik reports whether a service looks like a Traefik that finds its servers through the Docker API.
+func IsDockerTraefik(spec *manifest.Service) bool {
+	return spec.UsesDockerAPI() && runsProxy(spec, traefik)
+}
+
 func readProxyFiles(spec *manifest.Service, files change.MountedFiles) proxyFiles {
 	p := parseProxyFiles(spec, files, unknownValue)
 	p.hosts = slices.DeleteFunc(p.hosts, hasIncompleteName)

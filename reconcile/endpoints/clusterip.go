@@ -35,7 +35,9 @@ func Behind(ip state.ClusterIP, services []Service) (out []Service) {
 	return out
 }
 
-func (t Task) canAnswer() bool { return !t.listensNowhere && !t.avoided }
+func (t Task) canAnswer() bool {
+	return !t.listensNowhere && !t.avoided && !(t.IsAwaited && t.fitness < ready)
+}
 
 // CanAnswer reports whether the service has a ready task that may have an open port, on a node that the observer reaches.
 func (s Service) CanAnswer() bool { return slices.ContainsFunc(Ready(s.Tasks), Task.canAnswer) }
@@ -59,9 +61,9 @@ func selectedTasks(ip state.ClusterIP, s *Service) []Task {
 		}
 	}
 	if f.NotReady {
-		return Filter(tasks, func(t Task) bool { return t.isCandidate && t.Ended.IsZero() })
+		return Filter(tasks, func(t Task) bool { return (t.isCandidate || t.IsAwaited) && t.Ended.IsZero() })
 	}
-	return Ready(tasks)
+	return ReadyOrAwaited(tasks)
 }
 
 // RoutedPorts returns the service whose internal routes cover a cluster IP, and maps the TCP ports of the address

@@ -41,6 +41,8 @@ type Task struct {
 	*state.Task
 	Manifest *manifest.Service
 	Machine  string // see [MachineOf]
+	// IsAwaited is set while the new connections of a [state.Gap] wait for the task.
+	IsAwaited bool
 
 	fitness    fitness
 	avoided    bool
@@ -129,6 +131,7 @@ func Find(v *state.View, o Observer, key string) Service {
 	s.addFormer(v)
 	s.IsReplaced = change.WasHandedOver(s.Service) && s.isLeaving(v)
 	s.withhold(v)
+	s.markAwaited(v)
 	hasListener := slices.ContainsFunc(s.Tasks, func(t Task) bool { return t.fitness == ready && !t.listensNowhere })
 	for i, t := range s.Tasks {
 		if t.fitness == ready && t.listensNowhere && t.Done.IsZero() && hasListener {

@@ -139,6 +139,7 @@ func (s Service) publication(v *state.View, ports []manifest.Port, serving, here
 
 // answering returns the tasks behind a published port: the ready ones that listen, or else all ready ones. If there
 // are none, it returns those that fail their health check, as Docker does, because the check itself may be wrong.
+// The last resort is the task for which clients wait.
 func answering(tasks []Task) []Task {
 	all := Ready(tasks)
 	if listening := Filter(all, func(t Task) bool { return !t.isClosed }); len(listening) > 0 {
@@ -147,13 +148,13 @@ func answering(tasks []Task) []Task {
 	if len(all) > 0 {
 		return all
 	}
-	return Filter(tasks, func(t Task) bool { return t.failsCheck && !t.avoided })
+	return orAwaited(Filter(tasks, func(t Task) bool { return t.failsCheck && !t.avoided }), tasks)
 }
 
 // servesUnchecked reports whether a task gets its published ports without waiting for the health check of its image.
 func (s Service) servesUnchecked(v *state.View, t Task) bool {
 	isHeldBack := s.IsIsolated || slices.Contains(s.Withheld, t.Gen)
-	if t.fitness != starting || t.isClosed || isHeldBack || !imagecheck.IsInherited(t.Manifest) {
+	if t.fitness != starting || t.Desired != state.DesiredRun || t.isClosed || isHeldBack || !imagecheck.IsInherited(t.Manifest) {
 		return false
 	}
 	if s.WaivedCheck != "" {

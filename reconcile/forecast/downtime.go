@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/data"
+	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/migration"
@@ -62,6 +63,13 @@ func adviseInPlace(v *state.View, step plan.Step, next *manifest.Service) string
 		}
 	}
 	return ""
+}
+
+// willClientsWait reports whether a step that stops all tasks of a service lets its new connections wait.
+func willClientsWait(v *state.View, step plan.Step, svc *state.Service, next *manifest.Service) bool {
+	task := servingTask(v, step.Stack, step.Service)
+	listens := task != nil && len(endpoints.OpenTCPPorts(lookup.Report(v, task.ID))) > 0
+	return step.Action == plan.ActReplace && listens && endpoints.MayWait(v, svc, next)
 }
 
 // describeClients lists the services of a step's source that lose their database while the step restarts it.

@@ -11,6 +11,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -51,6 +52,10 @@ func ForUsers(v *state.View, in accept.Intake, now plan.Now, simulate Simulator)
 		}
 		if spec != nil && s.Service != "" && stopsEveryTask(v, s, spec, spec.Service(s.Service)) {
 			why := plan.Reasonf(ReasonDowntime, "%s/%s is down until its new tasks are ready", s.Stack, s.Service)
+			if svc := lookup.Service(v, state.ServiceKey(s.Stack, s.Service)); willClientsWait(v, s, svc, spec.Service(s.Service)) {
+				why.Message = fmt.Sprintf("new connections to %s/%s wait until its new task is ready", s.Stack, s.Service)
+				s.ClientsWait, s.LastDown = true, svc.Gap.Last
+			}
 			if clients := describeClients(v, s); clients != "" {
 				why.Message += "; " + clients
 				why.Cause.Summary = clients

@@ -82,7 +82,9 @@ type Step struct {
 	Warnings []state.Reason `json:"warnings,omitempty"`
 
 	Images   []ImageChange     `json:"images,omitempty"`  // that it replaces; dry runs only
-	LastDown manifest.Duration `json:"lastDown,omitzero"` // of the service's last update, until a health check passed
+	LastDown manifest.Duration `json:"lastDown,omitzero"` // how long the service's last update left it without a ready task
+	// ClientsWait is set if new connections will wait for the new task instead of failing. Only dry runs set it.
+	ClientsWait bool `json:"clientsWait,omitempty"`
 }
 
 // ImageChange compares the next image of a container with the one that it runs. Its fields quote the images.

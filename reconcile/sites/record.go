@@ -22,7 +22,7 @@ import (
 
 func (r *round) record(id string, t *discovery.Target) {
 	s, w := r.sites[id], r.watches[id]
-	if r.discardsEarly(t, s, w) || r.awaitsNode(w) {
+	if r.discardsEarly(t, s, w) || r.hasOnlyWaited(s, w) || r.awaitsNode(w) {
 		return
 	}
 	before := *s
@@ -53,6 +53,24 @@ func (r *round) record(id string, t *discovery.Target) {
 	if *s != before || !s.Asked.After(r.askAfter(s)) { // the same answer again is no news
 		s.Asked = w.sent
 	}
+}
+
+// hasOnlyWaited reports whether a request has timed out while clients on the site's networks waited for an update. It is
+// then repeated.
+func (r *round) hasOnlyWaited(s *state.Site, w *watch) bool {
+	own := lookup.Service(r.v, state.ServiceKey(s.Stack, s.Service))
+	hasWaited := func(stack *state.Stack) bool {
+		return lookup.HasService(r.v, stack.Name, func(svc *state.Service) bool {
+			isBypassed := svc == own && s.Proxy == "" // a direct check never waits
+			return svc.Gap.HasWaitedSince(w.sent) && !isBypassed
+		})
+	}
+	isTimeout := w.open.answer == state.AnswerTimeout || w.open.answer == "504"
+	if !isTimeout || !slices.ContainsFunc(r.groups.StacksOf(s), hasWaited) {
+		return false
+	}
+	w.unknown = w.sent
+	return true
 }
 
 // awaitsNode reports whether a node that has not answered gets more time.

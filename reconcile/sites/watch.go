@@ -24,7 +24,7 @@ type watch struct {
 
 	busy     time.Time // when the site's networks were last seen to change
 	unserved time.Time // when its service was last seen without a ready task
-	unknown  time.Time // since when its node does not answer
+	unknown  time.Time // since when its node does not answer, or its requests wait for an update
 }
 
 // phase says whether a site needs a request outside its schedule. Each request for a page returns it to phaseRoutine.

@@ -116,6 +116,8 @@ type Service struct {
 	Review *Review `json:"review,omitempty" since:"14"`
 	// LastDownSeconds is how long the latest rollout of Target has left it without a ready task, or zero if unknown.
 	LastDownSeconds int `json:"lastDownSeconds,omitempty" since:"14"`
+	// Gap is the latest replacement of its last ready task.
+	Gap Gap `json:"gap,omitzero" since:"15"`
 	// Sharers has the keys of the services that wrote to its data when it left Git, including its own.
 	Sharers []string `json:"sharers,omitempty" since:"15"`
 	// IsUndone is set while a job runs again because a restore has undone its work. What awaits it stays stopped.
@@ -172,7 +174,7 @@ func (s *Service) Equal(o *Service) bool {
 		equalPointees(s.Scale, o.Scale) &&
 		s.Balanced == o.Balanced && maps.Equal(s.VIPs, o.VIPs) && s.Migrated == o.Migrated && s.BadReason == o.BadReason &&
 		s.Asleep == o.Asleep && s.Baseline.Equal(o.Baseline) && s.Down == o.Down && s.DownSince.Equal(o.DownSince) &&
-		s.Unrotated == o.Unrotated && slices.Equal(s.NamedVIPs, o.NamedVIPs) && s.Former == o.Former &&
+		s.Unrotated == o.Unrotated && slices.Equal(s.NamedVIPs, o.NamedVIPs) && s.Former == o.Former && s.Gap.equal(&o.Gap) &&
 		slices.Equal(s.Withheld, o.Withheld) && s.AwaitsCaller == o.AwaitsCaller && s.Probation.equal(o.Probation) &&
 		s.WaivedCheck == o.WaivedCheck && slices.Equal(s.AcceptedPorts, o.AcceptedPorts) && s.MayMigrate == o.MayMigrate &&
 		s.SkipsSteps == o.SkipsSteps && s.FormerStable == o.FormerStable && s.Placed == o.Placed &&

@@ -86,6 +86,9 @@ func (w writer) service(s *Service) writer {
 	w = w.numberIfSet("placed", s.Placed)
 	w = w.textIfSet("failedStable", s.FailedStable).valueIfSet("review", s.Review != nil, s.Review)
 	w = w.numberIfSet("lastDownSeconds", s.LastDownSeconds)
+	if !s.Gap.equal(&Gap{}) {
+		w = w.key("gap").value(s.Gap)
+	}
 	if len(s.Sharers) > 0 {
 		w = w.key("sharers").value(s.Sharers)
 	}

@@ -72,6 +72,9 @@ func serviceStatus(v *state.View, stack state.Stack, name, wanted string) Servic
 		NotStarted:      !known && svc.Step == state.StepPaused,
 		IsUndoneEarlier: deployment.IsUndoneEarlier(&stack, name, wanted),
 	}
+	if !svc.DownSince.IsZero() { // a wait is no outage
+		st.DownSince = plan.Later(svc.DownSince, svc.Gap.Released)
+	}
 	spec := v.Specs.Ref(svc.Target)
 	if spec == nil {
 		st.worsen(Progressing)

@@ -49,7 +49,7 @@ var inPlacePaths = []string{
 	"containers[].health.startInterval", "containers[].health.retries",
 	"frontends", "routes", "sleep", "containers[].probe.timing", "containers[].readiness.timing", "containers[].pullPolicy",
 	"containers[].dependsOn", "restartUnhealthy", "skipsPolling", "rollsBackAlone",
-	"containers[].restart", "allow", "srv", "containers[].logging.sink",
+	"containers[].restart", "allow", "srv", "containers[].logging.sink", "refusesOnUpdate",
 	"containers[].resources.memory", "containers[].resources.memorySwap", "containers[].resources.cpu",
 	"containers[].resources.pids", "containers[].resources.reserveMemory", "containers[].resources.reserveCPU",
 	"containers[].resources.generic", "containers[].preStop", "containers[].stopDelay", "containers[].nextImageDigest",

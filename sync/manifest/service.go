@@ -111,6 +111,8 @@ type Service struct {
 	KeepUnhealthy bool `json:"keepUnhealthy,omitzero"`
 	// RestartUnhealthy restarts a task for the health check of its image too (x-gitops: restartUnhealthy: true).
 	RestartUnhealthy bool `json:"restartUnhealthy,omitzero" since:"12"`
+	// RefusesOnUpdate keeps new connections from waiting for a stop-first successor (x-gitops: waitOnUpdate: false).
+	RefusesOnUpdate bool `json:"refusesOnUpdate,omitzero" since:"15"`
 	// IgnoresAnswers leaves its ports and sites out of the outcome (x-gitops: rollout: checkAnswers: false).
 	IgnoresAnswers bool    `json:"ignoresAnswers,omitzero" since:"7"`
 	Checks         []Check `json:"checks,omitempty" since:"10"` // x-gitops: check and checks

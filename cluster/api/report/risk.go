@@ -162,6 +162,9 @@ func describePause(s plan.Step) string {
 		return ""
 	}
 	note := pauseNote
+	if s.ClientsWait {
+		note = "new connections wait until its new task is ready"
+	}
 	if s.LastDown > 0 {
 		note += ", last time for " + s.LastDown.String()
 	}

@@ -68,7 +68,7 @@ func (rv *Reviewer) addImageChanges(ctx context.Context, v *state.View, b *manif
 			if next := spec.Container(c.Name); next != nil && !next.IsBuilt() && !c.IsBuilt() {
 				rv.addImageChange(ctx, s, old, newComparedImage(next, images.NextDigest(v, s.Stack, spec, next)))
 			}
-			if svc.Value.LastDownSeconds > 0 && c == running.Main() && rv.hasHealthCheck(ctx, old) {
+			if svc.Value.LastDownSeconds > 0 && !s.ClientsWait && c == running.Main() && rv.hasHealthCheck(ctx, old) {
 				s.LastDown = manifest.Duration(time.Duration(svc.Value.LastDownSeconds) * time.Second)
 			}
 		}

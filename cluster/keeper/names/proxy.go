@@ -23,6 +23,8 @@ const (
 	peerIdle = 60 * time.Second
 
 	dialTimeout = 3 * time.Second
+	// soleDialTimeout applies if there is no other backend to try. It covers the wait for the successor in an update.
+	soleDialTimeout = 21 * time.Second
 )
 
 // PublicClientMark is the packet mark of the connections that the proxy opens for clients with a public address. The
@@ -154,7 +156,11 @@ func (p *proxy) connect(ctx context.Context, client *net.TCPConn) {
 	var backend *net.TCPConn
 	from, _ := client.RemoteAddr().(*net.TCPAddr)
 	dialer := dialerFor(from.AddrPort().Addr())
-	for _, at := range p.pick() {
+	order := p.pick()
+	if len(order) == 1 {
+		dialer.Timeout = soleDialTimeout
+	}
+	for _, at := range order {
 		c, err := dialer.DialContext(ctx, "tcp4", at.String())
 		if err == nil {
 			backend = c.(*net.TCPConn)

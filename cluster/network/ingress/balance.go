@@ -38,7 +38,7 @@ type backend struct {
 	errors       atomic.Int64 // consecutive
 	ejectedUntil atomic.Int64 // uptime
 	retired      atomic.Bool
-	hasAccepted  atomic.Bool // a connection; only routes with Sleep check it
+	hasAccepted  atomic.Bool // a connection; only routes whose requests wait check it
 }
 
 func newBackend(spec Backend) *backend {

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -27,6 +28,7 @@ type config struct {
 	counters map[routeID]*routeCounters // by URL
 	states   map[routeID]*routeState    // by match
 	activity map[string]*activity       // by service
+	waits    map[string]*time.Duration  // the uptime at which each ends, by successor
 	splits   map[routeID]*split
 	limiters map[limiterID]*rateLimiter
 	replaced chan struct{} // closed when the next table is in force
@@ -52,8 +54,9 @@ type route struct {
 	outlier        manifest.Outlier
 
 	id        routeID
-	activity  *activity // nil unless the service can sleep
-	rules     []*route  // the route itself, and then its named rules
+	activity  *activity     // nil unless the service can sleep
+	waitEnd   time.Duration // see [config.waits]
+	rules     []*route      // the route itself, and then its named rules
 	errorPool *pool
 	split     *split       // nil without a weight
 	rates     *rateLimiter // nil without a limit
@@ -92,6 +95,7 @@ func compile(t *Table, old *config) (*config, error) {
 		counters: map[routeID]*routeCounters{},
 		states:   map[routeID]*routeState{},
 		activity: map[string]*activity{},
+		waits:    map[string]*time.Duration{},
 		splits:   map[routeID]*split{},
 		limiters: map[limiterID]*rateLimiter{},
 		replaced: make(chan struct{}),
@@ -153,6 +157,10 @@ func (c *config) route(spec *Route, old *config) *route {
 	r.id = id
 	if spec.Sleep != nil {
 		r.activity = inherit(c.activity, old.activity, spec.Service)
+	}
+	if spec.Successor != "" {
+		c.waits[spec.Successor] = cmp.Or(c.waits[spec.Successor], old.waits[spec.Successor], new(uptime()+spec.WaitLimit))
+		r.waitEnd = *c.waits[spec.Successor]
 	}
 	r.rules = []*route{r}
 	for i := range spec.Rules {

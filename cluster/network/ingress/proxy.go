@@ -192,11 +192,11 @@ func (x *exchange) forward() {
 	if use := x.route.activity; use != nil {
 		use.active.Add(1)
 		defer use.end()
-		if err := x.awaitTask(); err != nil {
-			x.Header().Set("Retry-After", "5")
-			x.fail(nil, nil, err)
-			return
-		}
+	}
+	if err := x.awaitTask(); err != nil {
+		x.Header().Set("Retry-After", "5")
+		x.fail(nil, nil, err)
+		return
 	}
 	// After an upgrade to h2c, further requests would bypass the routes.
 	if upgrade := x.in.Header.Get("Upgrade"); x.route.H2C || strings.Contains(strings.ToLower(upgrade), "h2c") {

@@ -48,6 +48,9 @@ type Route struct {
 	ErrorPool string  `json:",omitempty"`
 	// Sleep makes requests wait while the service has no task that accepts connections.
 	Sleep *manifest.Sleep `json:",omitempty"`
+	// Successor is the task for which requests wait during an update, for at most WaitLimit from the first table that names it.
+	Successor string        `json:",omitempty"`
+	WaitLimit time.Duration `json:",omitempty"`
 	// IsLastResort gives the share of a weighted route to the others, because its tasks are unlikely to answer.
 	IsLastResort bool `json:",omitempty"`
 }

@@ -15,6 +15,7 @@ const (
 	// A started task may not listen yet, and its node may not admit this proxy yet.
 	acceptPoll, firstAcceptTimeout = 20 * time.Millisecond, 50 * time.Millisecond
 	maxAwait                       = 2 * time.Second // of the agent's request for the awaited services
+	maxWaitingForUpdate            = 4096            // requests of one service
 )
 
 var errNotAwake = errors.New("the service did not start in time")
@@ -88,20 +89,33 @@ func (w *waitingRoom) await(known []string) []string {
 	return services
 }
 
-// awaitTask holds the request until a task of its route accepts connections.
+// waitLimits returns how many requests may wait for a task of the route, and for how long. That is zero unless its
+// service can sleep or is being replaced.
+func (r *route) waitLimits() (queue int, timeout time.Duration) {
+	switch {
+	case r.Sleep != nil:
+		return r.Sleep.Queue, r.Sleep.WakeTimeout.Std()
+	case r.Successor != "":
+		return maxWaitingForUpdate, max(0, r.waitEnd-uptime())
+	}
+	return 0, 0
+}
+
+// awaitTask holds the request until a task of its route accepts connections, if the route lets it wait.
 func (x *exchange) awaitTask() error {
-	if x.route.pool.isAwake() {
+	queue, timeout := x.route.waitLimits()
+	if timeout == 0 || x.route.pool.isAwake() {
 		return nil
 	}
-	service, sleep := x.route.Service, x.route.Sleep
-	if !x.proxy.waiting.add(service, 1, sleep.Queue) {
+	service := x.route.Service
+	if !x.proxy.waiting.add(service, 1, queue) {
 		return errOverloaded
 	}
 	defer x.proxy.waiting.add(service, -1, 0)
-	ctx, cancel := context.WithTimeout(x.in.Context(), sleep.WakeTimeout.Std())
+	ctx, cancel := context.WithTimeout(x.in.Context(), timeout)
 	defer cancel()
 	for limit := firstAcceptTimeout; ; {
-		if x.route.pool.accepts(ctx, &limit) {
+		if isOver := x.route.Sleep == nil && x.route.Successor == ""; isOver || x.route.pool.accepts(ctx, &limit) {
 			x.start = uptime() // the route's timeout begins now
 			return nil
 		}

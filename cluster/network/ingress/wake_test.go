@@ -72,3 +72,31 @@ func TestOpenWebSocketCountsAsUse(t *testing.T) {
 	c.Close()
 	wait.Until(t, 30*time.Second, "the service to be idle", func() bool { return r.Stats().Idle["shop/web"] > 0 })
 }
+
+func TestRequestWaitsForTheSuccessorOfAnUpdate(t *testing.T) {
+	inGap := func(successor string, limit time.Duration) *Table {
+		table := tableOf(manifest.Route{})
+		table.Routes[0].Successor, table.Routes[0].WaitLimit = successor, limit
+		return table
+	}
+	echo := serve(t, func(w http.ResponseWriter, r *http.Request) { io.Copy(w, r.Body) })
+	r, result := newRig(t, inGap("web.1.1", time.Minute)), make(chan string)
+	for want, after := range map[string]*Table{
+		"200 body":                          tableOf(manifest.Route{}, echo),
+		"503 the service has no ready task": tableOf(manifest.Route{}),
+	} {
+		r.update(inGap("web.1.2", time.Minute))
+		go func() {
+			got, _ := r.do("POST a.test/ body")
+			result <- got
+		}()
+		wait.Until(t, 30*time.Second, "the request", func() bool { return len(r.waiting.await(nil)) == 1 })
+		r.update(after)
+		if got := <-result; !strings.HasPrefix(got, want) {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+	r.update(inGap("web.1.3", time.Nanosecond))
+	r.update(inGap("web.1.3", time.Hour)) // a later table does not prolong it
+	r.expect("503 the service has no ready task", "GET a.test/")
+}

@@ -56,7 +56,7 @@ func (m *Manager) discovery(
 			}
 			serving := visible.preferSeen(endpoints.Resolve(routable), id)
 			if len(s.Manifest.Frontends) > 0 {
-				serving = endpoints.Ready(routable)
+				serving = endpoints.ReadyOrAwaited(routable)
 			}
 			vip.Backends, vip.Translated = endpoints.Addrs(serving, id), translations(serving, id)
 			vip.Canary, vip.Weight = s.CanaryShare(serving, id)

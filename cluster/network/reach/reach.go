@@ -53,6 +53,7 @@ type Result struct {
 	Events      []state.Event
 	Unpublished map[string]string // by service: why one of its host ports leads somewhere else
 	HostNames   map[string]string // by task on the host's network: its lines of /etc/hosts
+	Wake        time.Time         // when the next pass is due, or zero
 }
 
 // Manager remembers what it has last passed to the network. Its methods belong to the worker's loop, unless they say
@@ -73,6 +74,7 @@ type Manager struct {
 	// The last error of each part, so that it is logged once.
 	peersErr, publishErr, balancingErr, policyErr, ipv6Err string
 
+	waits       map[string]*wait // by task
 	exposures   exposures
 	avoid       []string // node IDs
 	unreachable atomic.Pointer[[]string]
@@ -124,6 +126,7 @@ func (m *Manager) Update(ctx context.Context, pass Pass) Result {
 	self, _ := view.Nodes.Get(m.cfg.Node)
 	block, _ := netip.ParsePrefix(self.Value.Block) // invalid until the node has registered
 
+	wake := m.applyWaits(ctx, services, time.Now()) // first: a refusal needs the conntrack entry of its backend
 	m.applyPolicy(ctx, view, services, peers, visible)
 	ipv6 := m.planIPv6(view, services, peers, vips, visible)
 	m.applyPeers(ctx, peers)
@@ -139,7 +142,7 @@ func (m *Manager) Update(ctx context.Context, pass Pass) Result {
 		Tasks: dnsNamespaces(assigned),
 	})
 	return Result{
-		Events: m.events, Unpublished: m.findUnpublished(ports), HostNames: m.hostNames(services, self.Value.Addr),
+		Events: m.events, Unpublished: m.findUnpublished(ports), HostNames: m.hostNames(services, self.Value.Addr), Wake: wake,
 	}
 }
 

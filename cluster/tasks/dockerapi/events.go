@@ -81,7 +81,7 @@ func (r *request) streamEvents() error {
 	var held []events.Message
 	var release <-chan time.Time // set while events are held
 	for {
-		after, isDue := r.client.next(ctx, before, release)
+		after, isDue := r.next(ctx, before, release)
 		if after == nil {
 			return nil
 		}
@@ -125,17 +125,17 @@ func withOptionalDeadline(ctx context.Context, deadline time.Time) (context.Cont
 }
 
 // next waits for a newer snapshot, or until due receives. It returns nil when ctx ends or the calling task is removed.
-func (c *client) next(ctx context.Context, before *snapshot, due <-chan time.Time) (after *snapshot, isDue bool) {
+func (r *request) next(ctx context.Context, before *snapshot, due <-chan time.Time) (after *snapshot, isDue bool) {
 	ctxtime.Sleep(ctx, min(eventInterval, time.Duration(len(before.tasks))*intervalPerTask))
 	select {
 	case <-ctx.Done():
 		return nil, false
 	case <-due:
 		isDue = true
-	case <-c.Changed(before.view.Index):
+	case <-r.client.Changed(before.view.Index):
 	case <-before.changed:
 	}
-	after, _ = c.current()
+	after, _ = r.client.current(r.Request)
 	return after, isDue
 }
 
@@ -194,7 +194,7 @@ func changeEvents(old, now *instance, portsChanged bool) (out []events.Message) 
 	if old.task.Spec != now.task.Spec {
 		out = append(out, now.event(events.ActionUpdate))
 	}
-	routeChanged := portsChanged || !maps.Equal(old.labels, now.labels)
+	routeChanged := portsChanged || !maps.Equal(old.labels, now.labels) || !maps.Equal(old.task.service.vips, now.task.service.vips)
 	if routeChanged || old.health() != now.health() {
 		out = append(out, now.healthEvent())
 	}

@@ -144,7 +144,7 @@ func (c *client) endpoint(handle func(*request) error) http.HandlerFunc {
 	return func(w http.ResponseWriter, req *http.Request) {
 		r := &request{Request: req, client: c, w: w}
 		var err error
-		if r.snapshot, err = c.current(); err == nil {
+		if r.snapshot, err = c.current(req); err == nil {
 			if err = handle(r); err != nil && api.KindOf(err) == api.Denied {
 				c.noteRefusal(req, r.snapshot.view, err)
 			}

@@ -70,7 +70,7 @@ func (r *request) followLogs(c *instance, query api.LogQuery, until time.Time) e
 	defer cancel()
 	go func() {
 		defer cancel()
-		for s := r.snapshot; s != nil && r.client.authorizeLogs(s.view) == nil; s, _ = r.client.next(ctx, s, nil) {
+		for s := r.snapshot; s != nil && r.client.authorizeLogs(s.view) == nil; s, _ = r.next(ctx, s, nil) {
 			if now, err := find(s.containers, "container", c.id); err != nil || !now.isRunning() {
 				ctxtime.Sleep(ctx, lastLinesDelay)
 				return

@@ -1,6 +1,7 @@
 package dockerapi
 
 import (
+	"cmp"
 	"maps"
 	"net/netip"
 	"slices"
@@ -114,7 +115,7 @@ func (s *snapshot) endpointsOf(c *instance) map[string]*network.EndpointSettings
 		if addr := s.address(c.task, attachment.Network); addr.IsValid() {
 			out[attachment.Network] = &network.EndpointSettings{
 				NetworkID:   networkIdentity(attachment.Network).id,
-				IPAddress:   addr.Addr(),
+				IPAddress:   cmp.Or(c.task.service.vips[attachment.Network], addr.Addr()),
 				IPPrefixLen: addr.Bits(),
 				Aliases:     append([]string{c.task.Service}, attachment.Aliases...),
 			}

@@ -6,12 +6,15 @@ import (
 	"encoding/hex"
 	"fmt"
 	"maps"
+	"net/http"
+	"net/netip"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/network"
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -29,6 +32,7 @@ const (
 type scope struct {
 	source  string
 	machine string // of a listed caller
+	traefik string // the caller's task, if it is shown virtual IPs
 }
 
 // canSee reports whether the caller sees a task.
@@ -69,6 +73,7 @@ type service struct {
 	project string
 	spec    *manifest.Service
 	labels  map[string]string
+	vips    map[string]netip.Addr // by network; see [snapshot.virtualIPsOf]
 }
 
 type task struct {
@@ -103,14 +108,18 @@ func sourceOfTask(v *state.View, id string) string {
 	return ""
 }
 
-// current returns the latest snapshot for the caller.
-func (c *client) current() (*snapshot, error) {
+// current returns the latest snapshot for a request of the caller.
+func (c *client) current(req *http.Request) (*snapshot, error) {
 	if c.task == "" {
 		return c.snapshotOf(scope{source: allSources}), nil
 	}
 	own := scopeOf(c.View(), c.task)
 	if own.source == "" {
 		return nil, api.Deniedf("", "task %s was removed", c.task)
+	}
+	isOfSwarm := strings.HasPrefix(req.URL.Path, "/services") || strings.HasPrefix(req.URL.Path, "/tasks")
+	if hasTraefikAgent(req) && !isOfSwarm && canUseVirtualIPs(c.View(), c.task) && network.HasBridgeNetfilter() {
+		own.traefik = c.task
 	}
 	return c.snapshotOf(own), nil
 }
@@ -155,6 +164,7 @@ func (s *snapshot) addService(stack string, found endpoints.Service) {
 		Service:  found,
 		stack:    stack,
 		spec:     found.Manifest,
+		vips:     s.virtualIPsOf(found),
 	}
 	svc.labels = merge(svc.spec.Labels, map[string]string{labelNamespace: project})
 	s.services = append(s.services, svc)
@@ -167,6 +177,9 @@ func (s *snapshot) addService(stack string, found endpoints.Service) {
 		t := &task{Task: candidate.Task, service: svc, spec: candidate.Manifest, isReady: isReady[candidate.ID]}
 		t.report, _ = s.view.Reports.Get(t.ID)
 		tasks = append(tasks, t)
+	}
+	if len(svc.vips) > 0 {
+		bridgeGap(found, tasks)
 	}
 	alignRouters(tasks)
 	for _, t := range tasks {

@@ -63,7 +63,7 @@ func (r *request) waitForContainer() error {
 			return context.Cause(r.Context())
 		case <-r.client.Changed(s.view.Index):
 		}
-		if s, err = r.client.current(); err != nil {
+		if s, err = r.client.current(r.Request); err != nil {
 			return err
 		}
 		before = now

@@ -32,6 +32,8 @@ const (
 type idleFinder interface {
 	reach.Balancer
 	IdleClients(task string, quiet time.Duration) (map[netip.AddrPort]bool, error)
+	AnsweredClients(task string) (map[netip.AddrPort]bool, error)
+	ResetIdle(task string, from []netip.Addr, quiet time.Duration) error
 }
 
 var _ idleFinder = (*network.Manager)(nil)
@@ -60,14 +62,17 @@ func (j *Job) isServing(ctx context.Context) bool {
 		n, err := j.cfg.Network.Established(ctx, j.publishedAddress(), ports...)
 		return n > 0 && err == nil
 	}
-	var addrs []netip.Addr
+	flows, _ := finder.Flows(ctx, j.addresses()...) // nothing waits for what cannot be listed
+	return j.hasBusyFlow(flows, idleWhileDown)
+}
+
+func (j *Job) addresses() (addrs []netip.Addr) {
 	for _, text := range j.Task.Addrs {
 		if addr, err := netip.ParseAddr(text); err == nil {
 			addrs = append(addrs, addr)
 		}
 	}
-	flows, _ := finder.Flows(ctx, addrs...) // nothing waits for what cannot be listed
-	return j.hasBusyFlow(flows, idleWhileDown)
+	return addrs
 }
 
 // drainConnections waits until no request to the task is in progress, or until the timeout. With a published port, it

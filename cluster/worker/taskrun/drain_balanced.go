@@ -38,18 +38,14 @@ func (j *Job) drainBalanced(ctx context.Context) bool {
 	if view.Nodes.Len() > 1 {
 		quiet = quietInCluster
 	}
-	var addrs []netip.Addr
-	for id, text := range j.Task.Addrs {
-		if addr, err := netip.ParseAddr(text); err == nil {
-			addrs = append(addrs, addr)
-		}
+	for id := range j.Task.Addrs {
 		if service.VIPs[id] == "" && hasOtherService(view, id, &j.Task.Task) {
 			minWait = dnsCacheTime
 		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, min(maxArrivalDrain, j.Task.Spec.StopGrace.Std()))
 	defer cancel()
-	if err := j.awaitQuiet(ctx, balancer, addrs, quiet, minWait); err != nil && ctx.Err() == nil {
+	if err := j.awaitQuiet(ctx, balancer, j.addresses(), quiet, minWait); err != nil && ctx.Err() == nil {
 		j.log.Warn("failed to list connections; stopping the task without draining", "task", j.Task.ID, "err", err)
 	}
 	return true

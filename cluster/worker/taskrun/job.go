@@ -79,7 +79,7 @@ func (j *Job) Perform(ctx context.Context) Result {
 		return Result{Err: j.stopContainers(ctx, j.Action.Containers)}
 	case converge.Remove:
 		j.drainProxies(ctx)
-		if !j.drainBalanced(ctx) {
+		if !j.drainForSuccessor(ctx) && !j.drainBalanced(ctx) {
 			j.drainConnections(ctx)
 		}
 		undrained := j.runDrainCommand(ctx)

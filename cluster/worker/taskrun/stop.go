@@ -42,6 +42,7 @@ func (j *Job) stopContainers(ctx context.Context, ids []string) error {
 			Stop: func(grace time.Duration) error {
 				if c.Name == spec.Main().Name {
 					defer wakeListeners(ctx, j.entranceAddrs())()
+					defer j.resetIdleProxies(ctx)()
 				}
 				return j.cfg.Runtime.Stop(ctx, id, signal, grace)
 			},

@@ -123,6 +123,7 @@ func (c *Converter) ApplyScheduling(s *manifest.Service) {
 // ApplyTraffic converts the network policy, the SRV ports and the rollout. The service's networks must be set.
 func (c *Converter) ApplyTraffic(s *manifest.Service) {
 	x := c.keysOf(s)
+	s.RefusesOnUpdate = x.WaitOnUpdate != nil && !*x.WaitOnUpdate
 	c.applyAllow(s, x.Allow)
 	s.SRV = c.convertSRVPorts(s.Name, x.SRV)
 	c.applyDynamicPorts(s, x.DynamicPorts)

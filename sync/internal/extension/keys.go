@@ -93,6 +93,7 @@ type Service struct {
 	ShareData        bool  `yaml:"shareData" doc:"Let two tasks write to the same data, as during an update or a failover. Unsafe for databases."`
 	KeepFiles        *bool `yaml:"keepFiles" doc:"Keep what the container wrote outside its mounts when it restarts. Default true. Compose files only."`
 	RestartUnhealthy *bool `yaml:"restartUnhealthy" doc:"Restart a task that turns unhealthy. Default true, unless other services have joined its network, or it has one replica and the test comes from its image."`
+	WaitOnUpdate     *bool `yaml:"waitOnUpdate" doc:"Let new TCP connections wait for up to 20 seconds while the last ready task is replaced. With false, they are refused. Default true."`
 }
 
 // containerKeys are the keys that each container of a task may set.

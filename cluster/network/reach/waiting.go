@@ -1,0 +1,156 @@
+package reach
+
+import (
+	"context"
+	"errors"
+	"net/netip"
+	"os"
+	"reflect"
+	"slices"
+	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/network"
+	"github.com/gitopsd/gitopsd/reconcile/discovery"
+	"github.com/gitopsd/gitopsd/reconcile/endpoints"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file decides which new connections wait for a task of this node in a [state.Gap], and when they continue.
+
+const (
+	// listenDelay passes between a task's first port and its first clients. PostgreSQL turns them away at first.
+	listenDelay = 100 * time.Millisecond
+	waitRenewal = network.RefusalTime / 2
+)
+
+// Waiter is an optional extension of [Network] that makes connections wait. cluster/network implements it.
+type Waiter interface {
+	SetWait(ctx context.Context, task string, w network.Wait, lifetime time.Duration) error
+	WaitLeft(task string) time.Duration
+}
+
+var _ Waiter = (*network.Manager)(nil)
+
+// wait is what the node remembers about the successor of a gap.
+type wait struct {
+	applied *network.Wait // nil until the task is attached
+	renewAt time.Time
+	// until is when clients stop waiting, on this node's clock. It is zero before the gap.
+	until       time.Time
+	listensAt   time.Time // when its first port was seen
+	wasWithheld bool      // so it has answered a check when it is admitted
+	lastErr     string
+}
+
+// applyWaits updates the waits of the local tasks, and returns when to do so again, or zero.
+func (m *Manager) applyWaits(ctx context.Context, services []endpoints.Service, now time.Time) (wake time.Time) {
+	waiter, ok := m.cfg.Network.(Waiter)
+	if !ok {
+		return wake
+	}
+	former := m.waits
+	m.waits = map[string]*wait{}
+	for _, s := range services {
+		mayBeFiltered := s.Gap.Waits || m.pass.View.At.Before(s.Gap.Released.Add(state.WaitLimit+network.RefusalTime))
+		at := slices.IndexFunc(s.Tasks, func(t endpoints.Task) bool { return t.Gen == s.Gap.Gen && t.Node == m.cfg.Node })
+		if !mayBeFiltered || at < 0 {
+			continue
+		}
+		t := s.Tasks[at]
+		w := former[t.ID]
+		if delete(former, t.ID); w == nil {
+			w = &wait{}
+			if t.IsAwaited { // an earlier agent has begun it
+				w.until = now.Add(waiter.WaitLeft(t.ID))
+			}
+		}
+		m.waits[t.ID] = w
+		if w.applied == nil || !w.applied.IsOver() {
+			wake = plan.Earlier(wake, m.applyWait(ctx, waiter, w, services, s, t, now))
+		}
+	}
+	for task, w := range former {
+		if w.applied != nil && !w.applied.IsOver() {
+			m.warnOnChange(&w.lastErr, "waiting clients", waiter.SetWait(ctx, task, network.Wait{}, 0))
+		}
+	}
+	return wake
+}
+
+func (m *Manager) applyWait(
+	ctx context.Context, waiter Waiter, w *wait, services []endpoints.Service, s endpoints.Service, t endpoints.Task, now time.Time,
+) (wake time.Time) {
+	isCutShort := !s.Gap.Waits && (w.until.IsZero() || now.Before(w.until))
+	switch {
+	case isCutShort:
+		w.until = now
+	case t.IsAwaited && w.until.IsZero():
+		w.until = now.Add(state.WaitLimit)
+		w.renewAt = now
+	}
+	lifetime := state.WaitLimit
+	if !w.until.IsZero() {
+		lifetime = max(0, w.until.Sub(now))
+	}
+	report := m.pass.Reports[t.ID]
+	open := endpoints.OpenTCPPorts(&report)
+	isAdmitted := s.TakesTraffic(m.pass.View, t)
+	w.wasWithheld = w.wasWithheld || slices.Contains(s.Withheld, t.Gen)
+	if len(open) > 0 && w.listensAt.IsZero() {
+		w.listensAt = now
+	}
+	if due := w.listensAt.Add(listenDelay); now.Before(due) && !(isAdmitted && w.wasWithheld) {
+		open, wake = nil, due
+	}
+	next := network.Wait{IsAdmitted: isAdmitted}
+	if lifetime > 0 {
+		next.Ports = slices.DeleteFunc(slices.Clone(s.Gap.Ports), func(p uint16) bool { return isAdmitted && slices.Contains(open, p) })
+		wake = plan.Earlier(wake, w.until)
+	}
+	if isReroutedEverywhere := !s.Gap.Waits && now.After(w.until.Add(waitRenewal)); !isAdmitted && !isReroutedEverywhere {
+		next.Refused = routedPorts(&s.Gap, t.Manifest)
+	}
+	if len(open) > 0 && !next.IsOver() {
+		next.Callers = callersOf(t, services)
+	}
+	if !reflect.DeepEqual(&next, w.applied) || !now.Before(w.renewAt) {
+		err := waiter.SetWait(ctx, t.ID, next, lifetime)
+		if errors.Is(err, os.ErrNotExist) && w.applied == nil { // the end of the attachment starts a pass
+			return time.Time{}
+		}
+		m.warnOnChange(&w.lastErr, "waiting clients", err)
+		w.applied, w.renewAt = &next, now.Add(waitRenewal)
+	}
+	return plan.Earlier(wake, w.renewAt)
+}
+
+// routedPorts returns the ports of a successor to which clients are led only because of the gap.
+func routedPorts(gap *state.Gap, spec *manifest.Service) []uint16 {
+	ports := slices.Clone(gap.Ports)
+	for _, p := range spec.Ports {
+		ports = append(ports, p.Target)
+	}
+	slices.Sort(ports)
+	return slices.Compact(ports)
+}
+
+// callersOf returns the addresses of the tasks that reach a starting task by its name. Traefik and the clients of a
+// Kubernetes Service reach only ready tasks.
+func callersOf(successor endpoints.Task, services []endpoints.Service) (addrs []netip.Addr) {
+	awaitsReadiness := func(f manifest.Frontend) bool { return !f.NotReady }
+	if slices.ContainsFunc(successor.Manifest.Frontends, awaitsReadiness) {
+		return nil
+	}
+	for _, s := range services {
+		if discovery.IsDockerTraefik(s.Manifest) {
+			continue
+		}
+		for _, at := range successor.Manifest.Networks {
+			addrs = append(addrs, endpoints.Addrs(s.Tasks, at.Network)...)
+		}
+	}
+	slices.SortFunc(addrs, netip.Addr.Compare)
+	return slices.Compact(addrs)
+}
