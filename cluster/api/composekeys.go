@@ -63,7 +63,7 @@ var composeKeys = map[string]string{
 	"ignoredHosts": "x-gitops.ignoreHosts", "ignoresAnswers": "x-gitops.rollout.checkAnswers",
 	"skipsCheckpoints": "x-gitops.rollout.checkpoint", "skipsPolling": "x-gitops.rollout.pollSites",
 	"keepUnhealthy": "x-gitops.restartUnhealthy", "restartUnhealthy": "x-gitops.restartUnhealthy",
-	"rollsBackAlone": "x-gitops.rollback",
+	"rollsBackAlone": "x-gitops.rollback", "refusesOnUpdate": "x-gitops.waitOnUpdate",
 }
 
 // stackKeys is like composeKeys for the settings of a stack, which have the same keys in every format.
@@ -80,7 +80,7 @@ var flagValues = map[string][2]string{
 	"ignoresAnswers": {"false", "true"}, "skipsCheckpoints": {"false", "true"}, "skipsPolling": {"false", "true"},
 	"keepUnhealthy": {"false"}, "rollsBackAlone": {"service"}, "startFirst": {"start-first", "stop-first"},
 	"noNewPrivs": {"no-new-privileges"}, "pack": {"binpack", "spread"}, "h2c": {"h2c"}, "https": {"https"},
-	"rollbackStack": {"stack"}, "pruneOff": {"false", "true"}, "approval": {"required"},
+	"rollbackStack": {"stack"}, "pruneOff": {"false", "true"}, "approval": {"required"}, "refusesOnUpdate": {"false", "true"},
 }
 
 var (
