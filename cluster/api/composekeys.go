@@ -63,7 +63,7 @@ var composeKeys = map[string]string{
 	"ignoredHosts": "x-gitops.ignoreHosts", "ignoresAnswers": "x-gitops.rollout.checkAnswers",
 	"skipsCheckpoints": "x-gitops.rollout.checkpoint", "skipsPolling": "x-gitops.rollout.pollSites",
 	"keepUnhealthy": "x-gitops.restartUnhealthy", "restartUnhealthy": "x-gitops.restartUnhealthy",
-	"rollsBackAlone": "x-gitops.rollback", "refusesOnUpdate": "x-gitops.waitOnUpdate",
+	"rollsBackAlone": "x-gitops.rollback", "refusesOnUpdate": "x-gitops.waitOnUpdate", "tagCommit": "image (commit of its Git tag)",
 }
 
 // stackKeys is like composeKeys for the settings of a stack, which have the same keys in every format.
