@@ -1,7 +1,6 @@
 package verdict
 
 import (
-	"fmt"
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
@@ -65,7 +64,7 @@ func VersionsOf(s *status.StackStatus) string {
 	var versions []string
 	for i := 0; i < len(s.Services) && len(s.StillNew) > 0; i++ {
 		if svc := &s.Services[i]; svc.Bad.Commit != "" || slices.Contains(s.StillNew, svc.Name) {
-			versions = append(versions, fmt.Sprintf("%s %.8s", svc.Name, svc.Revision.Commit))
+			versions = append(versions, svc.Name+" "+svc.Revision.Short())
 		}
 	}
 	return state.ListSome(versions)
