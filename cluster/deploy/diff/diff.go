@@ -92,7 +92,7 @@ func (c *comparison) findAwaited(ctx context.Context, st *status.StackStatus) []
 	if p.err != nil {
 		wait.Reason.Message += "; cannot compare with Git: " + p.err.Error()
 	}
-	out := c.fromPlan(p.Steps, st.Name)
+	out := c.fromPlan(slices.Concat(p.Steps, p.Blocked), st.Name)
 	if len(out) == 0 && p.mayChange(st.Name) {
 		out = append(out, difference(st.Name, "", manifest.Revision{}, []state.Drift{}))
 	}
@@ -196,11 +196,11 @@ func (c *comparison) compareVersions(ctx context.Context, st *status.StackStatus
 	isRunning := stack.Applied != nil && stack.Applied.Release == stack.Wanted.Release &&
 		stack.Outcome.Kind == state.Deployed && !stack.Removing
 	switch wanted := c.v.Releases.Ref(stack.Wanted.Release); {
-	case st.Sync == status.Failed || stack.Wanted.Decision == state.DecisionBlocked && !stack.Wanted.IsHeld():
+	case st.Sync == status.Failed:
 		isRunning = false // there is no release to compare with
 	case len(src.Value.Waiting) > 0, stack.Wanted.IsHeld(), wanted == nil && !stack.Removing && !stack.Wanted.Removal():
 		p := c.planOf(ctx, stack.Source, git)
-		out = c.fromPlan(p.Steps, name)
+		out = c.fromPlan(slices.Concat(p.Steps, p.Blocked), name)
 		if p.err != nil {
 			why.Message += "; cannot compare with Git: " + p.err.Error()
 		}
