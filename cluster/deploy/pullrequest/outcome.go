@@ -243,8 +243,23 @@ func (r *reviewer) addMergedStacks(ctx context.Context, v *state.View, p *pull) 
 	if isTransient(err) {
 		return err
 	}
+	if r.followsTags { // the new tag alone changes the stacks that use GITOPS_TAG
+		changed = append(changed, releasedStacks(v, r.source)...)
+	}
 	p.Stacks = slices.Compact(slices.Sorted(slices.Values(append(changed, p.Stacks...))))
 	return nil
+}
+
+// releasedStacks returns the stacks that the accepted revision of a source deploys, or has yet to deploy.
+func releasedStacks(v *state.View, source string) (names []string) {
+	src, _ := v.Sources.Get(source)
+	for name, e := range v.Stacks.All() {
+		s := &e.Value
+		if s.Source == source && (s.Outcome.Revision == src.Value.Accepted || s.Wanted.Release != s.Outcome.Release) {
+			names = append(names, name)
+		}
+	}
+	return names
 }
 
 func isTransient(err error) bool { return err != nil && !errors.As(err, new(CommitError)) }

@@ -180,3 +180,14 @@ func TestTagSourceNeedsNoTokenThatWrites(t *testing.T) {
 		})
 	})
 }
+
+func TestMergeOfCodeGetsTheOutcomeOfItsTag(t *testing.T) {
+	c := newCITest(t, "")
+	c.expectSync("", c.followTags(""))
+	p := c.propose(forge.Maintainer, "topic", repo.Files{"code": "1"})
+	c.expect(p, "success", "Nothing changes")
+	c.repo.Set("refs/heads/main", p.Head)
+	c.edit(p, func() { p.State, p.MergeID = "merged", p.Head })
+	c.release("v1.1.0", repo.Files{"README": "text"})
+	c.expect(p, "success", "Deployed: apps")
+}
