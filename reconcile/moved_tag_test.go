@@ -42,9 +42,9 @@ func TestMovedTagIsResolvedAgain(t *testing.T) {
 	r.moveTag("2") // before CI has pushed
 	r.expect("")
 	note := r.stack().Outcome.Reason
-	if note.ID != catalog.ImageEarlierDigest || !strings.Contains(note.Message, "is unchanged") || !strings.Contains(note.Next, "refresh") {
-		t.Errorf("the note is %+v", note)
-	}
+	r.expectText(note.ID, catalog.ImageEarlierDigest)
+	r.expectText(note.Message, "is unchanged")
+	r.expectText(note.Next, "gitopsctl refresh shop")
 	r.refresh("", "late")
 	r.expect("")
 	r.readGitAgain()
