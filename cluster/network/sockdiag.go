@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/netip"
 	"os"
+	"unsafe"
 
 	rawnetlink "github.com/mdlayher/netlink"
 	"github.com/vishvananda/netlink/nl"
@@ -119,9 +120,8 @@ func parseSocket(message []byte) *tcpSocket {
 		peer:  netip.AddrPortFrom(diagAddress(message, 24), binary.BigEndian.Uint16(message[6:])),
 		state: message[1], hasQueuedData: binary.NativeEndian.Uint64(message[56:]) != 0, message: message,
 	}
-	raw := make([]byte, binary.Size(s.info)) // its length depends on the kernel
-	copy(raw, attributes(message[diagMessageSize:])[diagInfo])
-	_, _ = binary.Decode(raw, binary.NativeEndian, &s.info) // raw has its size
+	// Its length depends on the kernel, and encoding/binary would not skip its padding.
+	copy(unsafe.Slice((*byte)(unsafe.Pointer(&s.info)), unix.SizeofTCPInfo), attributes(message[diagMessageSize:])[diagInfo])
 	return s
 }
 

@@ -82,6 +82,25 @@ func mustReach(t *testing.T, result <-chan dialResult, server, client string) {
 	}
 }
 
+func TestLabConnectionsHaveTheirAge(t *testing.T) {
+	if !inLab(t) {
+		return
+	}
+	m := newLab(t)
+	ensure(t, m, "front", "10.210.1.0/24", false)
+	attach(t, m, "web", "front 10.210.1.2")
+	serve(t, m, "web", 80)
+	c, err := net.DialTimeout("tcp4", "10.210.1.2:80", patient)
+	check(t, err)
+	defer c.Close()
+	time.Sleep(200 * time.Millisecond)
+	for quiet, want := range map[time.Duration]int{100 * time.Millisecond: 1, time.Hour: 0} {
+		if idle, err := m.IdleClients("web", quiet); len(idle) != want || err != nil {
+			t.Errorf("idle for %s: %v (%v)", quiet, idle, err)
+		}
+	}
+}
+
 func TestLabConnectionsWait(t *testing.T) {
 	if !inLab(t) {
 		return

@@ -22,7 +22,9 @@ import (
 const (
 	// listenDelay passes between a task's first port and its first clients. PostgreSQL turns them away at first.
 	listenDelay = 100 * time.Millisecond
-	waitRenewal = network.RefusalTime / 2
+	// traefikDelay replaces it for Traefik, which answers 404 until it has read its routes.
+	traefikDelay = time.Second
+	waitRenewal  = network.RefusalTime / 2
 )
 
 // Waiter is an optional extension of [Network] that makes connections wait. cluster/network implements it.
@@ -82,7 +84,18 @@ func (m *Manager) applyWaits(ctx context.Context, services []endpoints.Service, 
 func (m *Manager) applyWait(
 	ctx context.Context, waiter Waiter, w *wait, services []endpoints.Service, s endpoints.Service, t endpoints.Task, now time.Time,
 ) (wake time.Time) {
-	isCutShort := !s.Gap.Waits && (w.until.IsZero() || now.Before(w.until))
+	isAdmitted := s.TakesTraffic(m.pass.View, t)
+	report := m.pass.Reports[t.ID]
+	open := endpoints.OpenTCPPorts(&report)
+	w.wasWithheld = w.wasWithheld || slices.Contains(s.Withheld, t.Gen)
+	if len(open) > 0 && w.listensAt.IsZero() {
+		w.listensAt = now
+	}
+	if due := w.servesAt(t.Manifest, isAdmitted); now.Before(due) {
+		open, wake = nil, due
+	}
+	isAboutToServe := isAdmitted && !wake.IsZero() && !w.until.IsZero()
+	isCutShort := !s.Gap.Waits && !isAboutToServe && (w.until.IsZero() || now.Before(w.until))
 	switch {
 	case isCutShort:
 		w.until = now
@@ -93,16 +106,6 @@ func (m *Manager) applyWait(
 	lifetime := state.WaitLimit
 	if !w.until.IsZero() {
 		lifetime = max(0, w.until.Sub(now))
-	}
-	report := m.pass.Reports[t.ID]
-	open := endpoints.OpenTCPPorts(&report)
-	isAdmitted := s.TakesTraffic(m.pass.View, t)
-	w.wasWithheld = w.wasWithheld || slices.Contains(s.Withheld, t.Gen)
-	if len(open) > 0 && w.listensAt.IsZero() {
-		w.listensAt = now
-	}
-	if due := w.listensAt.Add(listenDelay); now.Before(due) && !(isAdmitted && w.wasWithheld) {
-		open, wake = nil, due
 	}
 	next := network.Wait{IsAdmitted: isAdmitted}
 	if lifetime > 0 {
@@ -121,9 +124,20 @@ func (m *Manager) applyWait(
 			return time.Time{}
 		}
 		m.warnOnChange(&w.lastErr, "waiting clients", err)
-		w.applied, w.renewAt = &next, now.Add(waitRenewal)
+		w.applied, w.renewAt = &next, plan.Later(now.Add(waitRenewal), w.until)
 	}
 	return plan.Earlier(wake, w.renewAt)
+}
+
+// servesAt returns from when a task that listens can be expected to answer.
+func (w *wait) servesAt(spec *manifest.Service, isAdmitted bool) time.Time {
+	switch {
+	case discovery.IsDockerTraefik(spec):
+		return w.listensAt.Add(traefikDelay)
+	case isAdmitted && w.wasWithheld:
+		return w.listensAt
+	}
+	return w.listensAt.Add(listenDelay)
 }
 
 // routedPorts returns the ports of a successor to which clients are led only because of the gap.
