@@ -186,11 +186,12 @@ func (c *cli) syncAll(ctx context.Context, o syncOptions) error {
 		}
 		fetched = append(fetched, p)
 		results = append(results, p.result)
-		if o.wait && o.skipChecks {
+		switch {
+		case o.wait && o.skipChecks:
 			c.noteWrapped(api.ShortCommits(p.result.Message))
-		} else if o.wait {
+		case o.wait:
 			c.note("%s: %s", p.result.Source, revision(p.result.Revision))
-		} else if !c.structured() {
+		case !c.structured():
 			fmt.Fprintln(c.out, report.CleanLine(api.ShortCommits(p.result.Message)))
 		}
 	}

@@ -51,7 +51,7 @@ func TestDeletedLargeFileDoesNotBlock(t *testing.T) {
 			s := newStore(t, Limits{Object: 4000})
 			report := s.Test(testCtx(t), spec)
 			if _, err := pull(t, s, spec); (err == nil) != want || hasPassed(report) != want {
-				t.Errorf("%s, file deleted: %v; sync: %v; test:\n%s", spec.Location(), want, err, report)
+				t.Errorf("%s, file deleted: %v; sync: %v; test:\n%+v", spec.Location(), want, err, report)
 			}
 		}
 		b.push(map[string]string{"a": "1"})

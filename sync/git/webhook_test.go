@@ -319,6 +319,6 @@ func TestWebhookOfARenamedRepository(t *testing.T) {
 		}
 	}
 	if report := newStore(t, Limits{}).Test(testCtx(t), spec); !hasPassed(report) || !strings.Contains(fmt.Sprint(report), server+"/repo.git") {
-		t.Errorf("the test does not name the new URL:\n%s", report)
+		t.Errorf("the test does not name the new URL:\n%+v", report)
 	}
 }
