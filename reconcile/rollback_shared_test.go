@@ -5,7 +5,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/answers"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
 )
@@ -190,5 +192,37 @@ func TestPromotionNamesAFailedService(t *testing.T) {
 			r.expectText(cause, c.want)
 			r.expectText(next, "gitopsctl promote shop/web")
 		})
+	}
+}
+
+func TestPromotionNamesAServiceThatCrashesLater(t *testing.T) {
+	r := newReleaseWorld(t, teamShop(1, "", ""))
+	r.deploy(teamShop(2, "", ""), "shop open")
+	r.do("report "+r.tasksOf("worker")[0].ID+" running failures=1", "")
+	st, _ := status.OfStack(r.view(), "shop")
+	cause, _ := st.Services[0].Reason.Split()
+	r.expectText(cause, "worker has crashed")
+}
+
+// Only a request after a deployment shows whether it has left a page broken.
+func TestFailingPageBlamesOnlyItsDeployment(t *testing.T) {
+	r := newReleaseWorld(t, "shop\n  web app:1")
+	r.deploy("shop\n  web app:2", "")
+	report := func(deployment time.Time, isInherited bool) string {
+		r.put(state.RouteRegressions.OnNode("n1").Set("shop/1", state.RouteFault{
+			Service: "web", Path: "/order", Page: state.PageFailing, Deployment: deployment, IsInherited: isInherited,
+		}))
+		st, _ := status.OfStack(r.view(), "shop")
+		return st.Down.Message
+	}
+	broke := r.stack().Outcome.Started
+	r.expectText(report(broke, false), "gitopsctl rollback shop")
+	r.deploy("shop\n  web app:3", "")
+	if text := report(broke, false); text != "" || !answers.HasLapsedPage(r.view(), "shop") {
+		t.Errorf("without a request, the page is neither broken nor repaired; status: %q", text)
+	}
+	text := report(r.stack().Outcome.Started, true)
+	if r.expectText(text, "an earlier deployment"); strings.Contains(text, "rollback") {
+		t.Errorf("a rollback would not repair the page: %s", text)
 	}
 }

@@ -35,11 +35,11 @@ func RegressionOf(v *state.View, s *state.Stack, rel *state.Release) state.Reaso
 		fault := e.Value
 		spec := v.Specs.Ref(rel.Services[fault.Service])
 		switch {
-		case spec == nil || spec.Value.Service.IgnoresAnswers:
+		case spec == nil || spec.Value.Service.IgnoresAnswers || !fault.Deployment.Equal(s.Outcome.Started):
 			continue
 		case fault.Page == state.PageFailing:
 			return describeFailingPage(s, &fault)
-		case fault.Page != "" || !fault.Deployment.Equal(s.Outcome.Started):
+		case fault.Page != "":
 			continue
 		}
 		last, _ := deployment.Latest(s)
@@ -59,21 +59,26 @@ func RegressionOf(v *state.View, s *state.Stack, rel *state.Release) state.Reaso
 // describeFailingPage names the deployment that broke a page. Later ones may have left it broken.
 func describeFailingPage(s *state.Stack, fault *state.RouteFault) state.Reason {
 	change := "an earlier deployment"
-	if last, _ := deployment.Latest(s); fault.Deployment.Equal(s.Outcome.Started) {
+	advice := deployment.AdviseLogs(s.Name, state.Reason{}) + ", and push a fix"
+	if last, _ := deployment.Latest(s); !fault.IsInherited {
 		change = last.Change()
+		advice = deployment.AdviseOnErrors(s, state.Reason{})
 	}
 	why := plan.Reasonf(catalog.RouteErrorsRose, "page %s of route %s worked before %s, and has failed at least %d times in a row since",
 		fault.Path, fault.URL, change, fault.Failed)
-	why = why.Advise("%s; if that answer is intended, run `gitopsctl check %s --accept`", deployment.AdviseOnErrors(s, why), s.Name)
+	why = why.Advise("%s; if that answer is intended, run `gitopsctl check %s --accept`", advice, s.Name)
 	why.Cause.Service = fault.Service
 	why.Cause.Summary = "every request for " + fault.Path + " fails"
 	return why
 }
 
-// HasLapsedPage reports whether the errors of a stack's page have just ended without a good answer.
+// HasLapsedPage reports whether the errors of a stack's page have just ended without a good answer, or nobody has
+// requested it since the last deployment.
 func HasLapsedPage(v *state.View, stack string) bool {
+	s, _ := v.Stacks.Get(stack)
 	return slices.ContainsFunc(trustedFaults(v, stack), func(e state.Entry[state.RouteFault]) bool {
-		return e.Value.Page == state.PageLapsed
+		isUntried := e.Value.Page == state.PageFailing && !e.Value.Deployment.Equal(s.Value.Outcome.Started)
+		return e.Value.Page == state.PageLapsed || isUntried
 	})
 }
 

@@ -64,6 +64,8 @@ type RouteFault struct {
 	PathFailed time.Duration `json:"pathFailed,omitempty"`
 	// Page is set in a regression of Path alone, which has failed Failed times in a row.
 	Page PageState `json:"page,omitempty" since:"15"`
+	// IsInherited is set if a deployment before Deployment broke that page.
+	IsInherited bool `json:"isInherited,omitempty" since:"15"`
 }
 
 // PageState says what has become of a page that worked before a deployment, and kept failing after it.

@@ -4,21 +4,25 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
+	"github.com/gitopsd/gitopsd/reconcile/internal/probation"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
 // This file names the services that have failed in a deployment, wherever the promotion of another one is offered.
 
-// addFailedServices sets [ServiceStatus.HasJustFailed], and adds those services to the reasons of waiting rollouts.
+// addFailedServices marks the services that have failed or crashed, and adds those services to the reasons of waiting rollouts.
 func (st *StackStatus) addFailedServices(v *state.View, s *state.Stack, rel *state.Release) {
 	if deployment.HasEnded(s) {
 		return
 	}
 	for i := range st.Services {
 		one := &st.Services[i]
-		svc := lookup.Service(v, state.ServiceKey(s.Name, one.Name))
+		key := state.ServiceKey(s.Name, one.Name)
+		svc := lookup.Service(v, key)
 		isRolledBack := svc.Bad == rel.Services[one.Name] && !svc.Along && !one.IsUndoneEarlier
 		one.HasJustFailed = (isRolledBack || deployment.HasFailed(svc)) && !deployment.IsFailureHook(rel, one.Name)
+		isNew := s.Stable != nil && svc.Target != lookup.ReleaseByHash(v, s.Stable.Release).Services[one.Name]
+		one.HasCrashed = isNew && svc.Step == state.StepDone && probation.HasCrashed(v, key, svc)
 	}
 	failed := st.describeFailedServices()
 	for i := range st.Services {
@@ -37,6 +41,8 @@ func (st *StackStatus) describeFailedServices() string {
 	var parts []string
 	for i := range st.Services {
 		switch svc := &st.Services[i]; {
+		case !svc.HasJustFailed && svc.HasCrashed:
+			parts = append(parts, svc.Name+" has crashed")
 		case !svc.HasJustFailed:
 		case svc.Step == state.StepPaused:
 			parts = append(parts, svc.Name+" has failed")

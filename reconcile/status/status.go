@@ -168,6 +168,8 @@ type ServiceStatus struct {
 	IsUndoneEarlier bool `json:"undoneEarlier,omitempty"`
 	// HasJustFailed is set if its update has failed or was aborted, and the stack's deployment has yet to end.
 	HasJustFailed bool `json:"-"`
+	// HasCrashed is set if it has crashed since its part of the stack's unfinished deployment was done.
+	HasCrashed bool `json:"-"`
 }
 
 // ScaleStatus is the autoscaling status of a service.

@@ -20,6 +20,7 @@ type pageWatch struct {
 	pages        map[uint64]watchedPage // by ID; nil before the first observation
 	recoveries   uint64
 	wasExplained bool
+	deployment   time.Time // its start, at the last observation
 	record       *state.RouteFault
 	lapsed       time.Time // log time
 }
@@ -39,7 +40,7 @@ func (w *pageWatch) observe(
 	var record *state.RouteFault
 	for _, p := range stats.FailingPages {
 		page := w.pages[p.ID]
-		if isExplained || w.wasExplained || w.pages == nil {
+		if isExplained || w.wasExplained || w.pages == nil || !w.deployment.Equal(o.Started) {
 			page.explained = p.Errors
 		}
 		sinceStart := now.Sub(o.Started)
@@ -50,6 +51,8 @@ func (w *pageWatch) observe(
 			page.fault = stored // the agent has restarted
 		case page.fault.Page == state.PageFailing && isAccepted && w.record.Page == state.PageFailing:
 			page.fault.Page = state.PageAccepted
+		case page.fault.Page == state.PageFailing && errors > 0 && !page.fault.Deployment.Equal(o.Started):
+			page.fault.Deployment, page.fault.IsInherited = o.Started, true
 		case page.fault.Page == "" && errors >= minPageErrors && workedAtStart && now.Sub(o.Ended) < regressionHorizon:
 			_, service, _ := strings.Cut(stats.Service, "/")
 			page.fault = state.RouteFault{
@@ -64,6 +67,7 @@ func (w *pageWatch) observe(
 	}
 	w.setRecord(record, stats.Recoveries > w.recoveries, now)
 	w.pages, w.recoveries, w.wasExplained = pages, stats.Recoveries, isExplained
+	w.deployment = o.Started
 }
 
 // setRecord keeps the record of a page for a while if its errors have ended without a good answer.

@@ -17,7 +17,10 @@ func TestFailingPages(t *testing.T) {
 		broken:                                        state.PageFailing,
 		"ok deploying x x deployed idle x x":          state.PageFailing,
 		broken + " later x":                           state.PageFailing,
-		broken + " deploying deployed":                state.PageFailing,
+		broken + " deploying x deployed idle":         state.PageFailing + " untried",
+		broken + " deploying deployed idle x":         state.PageFailing + " inherited",
+		broken + " x instant idle":                    state.PageFailing + " untried",
+		broken + " instant restart idle x":            state.PageFailing + " inherited",
 		broken + " restart idle":                      state.PageFailing,
 		broken + " ok":                                "",
 		broken + " gone":                              state.PageLapsed,
@@ -62,6 +65,8 @@ func TestFailingPages(t *testing.T) {
 				o = state.Outcome{Started: now}
 			case "deployed":
 				o.Kind, o.Ended = state.Deployed, now
+			case "instant":
+				o.Started, o.Ended = now, now
 			case "later":
 				now = now.Add(regressionHorizon)
 			case "stop", "start":
@@ -78,6 +83,12 @@ func TestFailingPages(t *testing.T) {
 			if stored = (state.RouteFault{}); w.pages.record != nil {
 				stored = *w.pages.record
 			}
+		}
+		switch {
+		case stored.IsInherited:
+			stored.Page += " inherited"
+		case stored.Page != "" && !stored.Deployment.Equal(o.Started):
+			stored.Page += " untried"
 		}
 		if stored.Page != want {
 			t.Errorf("%s: the page is %q, want %q", words, stored.Page, want)
