@@ -3,7 +3,7 @@ import type { Operation, Overview, Reason } from "./api/types";
 import { href, taskHref } from "./router";
 import type { Tone } from "./status";
 
-/** A concern as it is displayed. The server decides what is one; this file only words and links it. */
+/** A concern as it is displayed. The server decides what is one; this file only links it. */
 export interface Concern {
   tone: Tone;
   title?: string;
@@ -32,13 +32,13 @@ export function toneOfConcern({ severity }: Pick<Reported, "severity">): Tone {
   return toneBySeverity[severity];
 }
 
-/** The headline, link label and stack tab of a deployment's concern. */
-const deploymentWording: Record<string, [string, string, string]> = {
-  "render.failed": ["has invalid files", "See errors", "policy"],
-  "policy.denied": ["is blocked by policy", "See findings", "policy"],
-  "rollout.promote": ["is waiting for promotion", "Review rollout", "rollout"],
-  "rollout.canary-failing": ["has a failing canary", "Review rollout", "rollout"],
-  "rollout.halted": ["is waiting for promotion", "Review rollout", "rollout"],
+/** The link label and stack tab of a deployment's concern. */
+const deploymentLinks: Record<string, [string, string]> = {
+  "render.failed": ["See errors", "policy"],
+  "policy.denied": ["See findings", "policy"],
+  "rollout.promote": ["Review rollout", "rollout"],
+  "rollout.canary-failing": ["Review rollout", "rollout"],
+  "rollout.halted": ["Review rollout", "rollout"],
 };
 
 function describeSource({ source, reason }: Reported, { sources }: Overview): Partial<Concern> {
@@ -49,29 +49,16 @@ function describeSource({ source, reason }: Reported, { sources }: Overview): Pa
   return { operation };
 }
 
-/** Offers the approval of a held stack, whose reasons its source lists. */
-function describeHold({ kind, source, stack, reason }: Reported, { sources }: Overview): Partial<Concern> {
-  const { waiting } = sources.find(({ name }) => name === source) ?? {};
-  const isHeld = waiting?.some(({ id, message }) => id === reason && message.includes(`gitopsctl approve ${stack} `));
-  return kind === "deployment" && isHeld ? { operation: { kind: "approve", stack } } : {};
-}
-
-/** Returns the operation of advice that begins with a command to continue. */
-function advisedOperation(advice = ""): Operation | undefined {
-  const [, kind, stack, service] = /^run `gitopsctl (resume|unpin|start) ([\w-]+)(?:\/([\w.-]+))?`/.exec(advice) ?? [];
-  return kind ? { kind, stack, service } : undefined;
-}
-
 function describeStack(concern: Reported, isOnStackPage: boolean): Partial<Concern> {
-  const { kind, subject, reason, severity, task, stack = "" } = concern;
+  const { kind, reason, severity, task, stack = "" } = concern;
   const tab = (label: string, name: string) => ({ label, href: href("stacks", stack, name) });
   const logs = task ? { label: "See logs", href: taskHref(task) } : tab("See logs", "logs");
-  const investigate = isOnStackPage ? logs : tab("Investigate", "");
+  const hasNeverRun = reason.startsWith("image."); // so it has no logs
+  const investigate = !isOnStackPage ? tab("Investigate", "") : hasNeverRun ? tab("See history", "history") : logs;
   const output = isOnStackPage && task ? { stack, task } : undefined;
   if (severity === "info") return {};
   if (reason.startsWith("backup.")) return { link: { label: "See backups", href: href("volumes") } };
-  if (reason === "secret.missing")
-    return { title: `${subject} needs a secret`, link: { label: "See secrets", href: href("secrets") } };
+  if (reason === "secret.missing") return { link: { label: "See secrets", href: href("secrets") } };
   switch (kind) {
     case "service":
       return { link: investigate, output };
@@ -80,10 +67,10 @@ function describeStack(concern: Reported, isOnStackPage: boolean): Partial<Conce
       return { link: investigate, output, operation: lacksRetry ? { kind: "retry", stack } : undefined };
     }
     case "drift":
-      return { title: `${stack} has drifted`, link: tab("See drift", "changes") };
+      return { link: tab("See drift", "changes") };
     case "deployment": {
-      const [headline, label, name] = deploymentWording[reason] ?? [undefined, "Review changes", "changes"];
-      return { title: headline && `${stack} ${headline}`, link: tab(label, name), output };
+      const [label, name] = deploymentLinks[reason] ?? ["Review changes", "changes"];
+      return { link: tab(label, name), output };
     }
     default:
       return { link: stack && !isOnStackPage ? investigate : undefined };
@@ -114,16 +101,16 @@ export function display(concern: Reported, overview: Overview, isOnStackPage = f
       ? { link: { label: "See nodes", href: href("nodes") } }
       : kind === "source"
         ? describeSource(concern, overview)
-        : { ...describeStack(concern, isOnStackPage), ...describeHold(concern, overview) };
+        : describeStack(concern, isOnStackPage);
   const effects = overview.concerns.filter((c) => c.causedBy === subject && affects && needsAttention(c));
+  const hasButtons = steps?.some(({ deployment }) => deployment); // for all of its advice
   return {
     ...own,
-    operation: own.operation ?? advisedOperation(next),
     since,
     margin: concern.margin,
     effects,
     tone: toneOfConcern(concern),
-    title: own.title ?? title,
+    title,
     reason: { id: reason, message: cause ?? message },
     findings,
     steps,
@@ -132,9 +119,9 @@ export function display(concern: Reported, overview: Overview, isOnStackPage = f
       Now: now,
       Affects: effects.length > 0 ? undefined : affects?.join(", "),
       Hint: hint,
-      Next: steps?.length ? undefined : next,
+      Next: hasButtons ? undefined : next,
     },
-    advice: steps?.length ? next : undefined,
+    advice: hasButtons ? next : undefined,
   };
 }
 

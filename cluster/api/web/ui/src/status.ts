@@ -1,15 +1,15 @@
-import type { ClusterNode, Service, Site, StackState, Task } from "./api/types";
+import type { ClusterNode, StackState, Task } from "./api/types";
 
 /** The colors of statuses, most urgent first. */
 export const tones = ["bad", "warn", "busy", "neutral", "good"] as const;
 export type Tone = (typeof tones)[number];
 
 const statusesByTone: Record<Tone, string> = {
-  bad: "degraded missing failed failing failure fail rolledback rollback stalled unhealthy unreachable gone error remove expired atrisk partlyrolledback canaryfailing sitefailing certificateexpired",
-  warn: "outofsync blocked block waiting wait paused aborted stuck unready unknown warn drift overdue reconnecting trouble expiring refused unsaved inconclusive awaitingpromotion certificatemismatched",
+  bad: "missing failed failing failure fail rolledback rollback stalled unhealthy unreachable gone error remove expired atrisk partlyrolledback canaryfailing",
+  warn: "outofsync blocked block waiting wait paused aborted stuck unready unknown warn drift overdue reconnecting trouble expiring refused unsaved awaitingpromotion",
   busy: "progressing updating monitoring starting pulling pending running joining replace update connecting open",
   neutral: "",
-  good: "healthy synced deployed following alive complete success create recovered heal live saved inuse valid connected enforce working",
+  good: "healthy synced deployed following alive complete success create recovered heal live saved inuse valid connected enforce",
 };
 const toneByStatus = new Map(tones.flatMap((tone) => statusesByTone[tone].split(" ").map((word) => [word, tone])));
 
@@ -19,20 +19,6 @@ export function toneOf(status: string): Tone {
 
 export function taskStatus({ report }: Task) {
   return (report.phase === "running" && report.health) || report.phase || "pending";
-}
-
-export function serviceStatus({ name, asleep, health, reason }: Service, sites: Site[] = []) {
-  if (health === "Suspended" && reason?.id === "service.stopped") return "Stopped";
-  if (asleep) return "Asleep";
-  const hasFailingSite = sites.some((site) => site.service === name && site.grade === "failing" && !site.trial);
-  return health === "Healthy" && hasFailingSite ? "SiteFailing" : health;
-}
-
-export function siteStatus({ grade, answer, accepted, certificate }: Site) {
-  if (grade === "doubted") return "inconclusive";
-  const hasBadCertificate = ["expired", "mismatched"].includes(certificate?.status ?? "") && !certificate?.accepted;
-  if (grade === "working" && hasBadCertificate) return `certificate ${certificate?.status}`;
-  return grade === "working" && accepted && answer === accepted ? "Accepted" : grade;
 }
 
 export function taskName(id: string) {

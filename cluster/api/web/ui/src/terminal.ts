@@ -13,6 +13,8 @@ export interface TerminalOptions {
   parent: HTMLElement;
   csrf: string;
   request: { task: string; container?: string; command: string[] };
+  /** The keys that were pressed while this bundle loaded. */
+  typedAhead: string;
   onConnected: () => void;
   onEnd: (message: string) => void;
 }
@@ -63,7 +65,7 @@ function frameReader(onFrame: (kind: number, payload: Uint8Array) => void) {
 }
 
 /** Starts a session, and returns a function that ends it. */
-export function openTerminal({ parent, csrf, request, onConnected, onEnd }: TerminalOptions) {
+export function openTerminal({ parent, csrf, request, typedAhead, onConnected, onEnd }: TerminalOptions) {
   const sheets: CSSStyleSheet[] = [];
   const documentOverride = documentWithSheets(sheets);
   const terminal = new Terminal({
@@ -91,7 +93,9 @@ export function openTerminal({ parent, csrf, request, onConnected, onEnd }: Term
 
   const socket = new WebSocket(`${location.origin.replace("http", "ws")}/terminal`, ["gitopsd-terminal", csrf]);
   socket.binaryType = "arraybuffer";
+  const unsent: [number, Uint8Array][] = [[frames.stdin, new TextEncoder().encode(typedAhead)]];
   const send = (kind: number, bytes: Uint8Array) => {
+    if (socket.readyState === WebSocket.CONNECTING) unsent.push([kind, bytes]);
     for (let at = 0; at < bytes.length && socket.readyState === WebSocket.OPEN; at += maxPayload) {
       const payload = bytes.subarray(at, at + maxPayload);
       socket.send(Uint8Array.of(kind, 0, 0, payload.length >> 8, payload.length, ...payload));
@@ -129,6 +133,7 @@ export function openTerminal({ parent, csrf, request, onConnected, onEnd }: Term
   socket.onopen = () => {
     const size = { columns: terminal.cols, rows: terminal.rows };
     socket.send(JSON.stringify({ ...request, stdin: true, tty: true, size }));
+    for (const [kind, bytes] of unsent.splice(0)) send(kind, bytes);
   };
   socket.onmessage = ({ data }) => receive(new Uint8Array(data));
   socket.onclose = () => onEnd(ending);

@@ -32,11 +32,12 @@ export interface Concern {
 
 /** A command that a concern advises. */
 export interface Step {
-  kind: "retry" | "accept" | "rollback" | "rollback-with-data";
+  kind: "retry" | "accept" | "rollback" | "rollback-with-data" | "resume" | "unpin" | "start" | "approve";
   stack: string;
   service?: string;
   revision?: string;
   thenRetry?: boolean;
+  /** Empty for a step that only ends a wait. */
   deployment: string;
 }
 

@@ -14,7 +14,11 @@ export interface Fault
   /** How much earlier it may have begun. */
   marginSeconds?: number;
   count: number;
+  /** The time without service. */
   seconds: number;
+  crashes?: number;
+  /** The last 20, oldest first. An entry of an older release has none. */
+  outages?: Span[];
   delivery: string;
   effects?: Fault[];
 }

@@ -34,6 +34,8 @@ interface Log {
   lines: LogLine[];
   state: "Connecting" | "Live" | "Ended" | "Reconnecting";
   error?: string;
+  /** Whether the oldest lines were dropped for the limits. */
+  isCut?: boolean;
 }
 
 const connecting: Log = { lines: [], state: "Connecting" };
@@ -53,6 +55,7 @@ function sizeOf({ text, styled = "" }: LogLine) {
 /** Holds the newest lines within the limits. */
 class LogBuffer {
   lines: LogLine[] = [];
+  isCut = false;
   private characters = 0;
 
   add(json: string) {
@@ -65,6 +68,8 @@ class LogBuffer {
     this.lines.push(record);
     this.characters += sizeOf(record);
     if (this.lines.length > maxLines || this.characters > maxCharacters) {
+      this.isCut = true;
+      this.lines.sort((a, b) => a.milliseconds - b.milliseconds);
       for (const line of this.lines.splice(0, Math.ceil(this.lines.length / 10))) this.characters -= sizeOf(line);
     }
   }
@@ -87,7 +92,7 @@ async function follow(path: string, signal: AbortSignal, publish: (log: Log) => 
     try {
       await readLines(path, signal, (records) => {
         for (const record of records) buffer.add(record);
-        update({ lines: buffer.lines, state: "Live" });
+        update({ lines: buffer.lines, isCut: buffer.isCut, state: "Live" });
       });
       return update({ ...log, state: "Ended" });
     } catch (cause) {

@@ -1,5 +1,13 @@
 // The parts of docs/reference/openapi.json that the page reads.
 
+import type { Tone } from "../status";
+
+/** A state in the server's words. */
+export interface Display {
+  text: string;
+  tone: Tone;
+}
+
 export interface Reason {
   id: string;
   message: string;
@@ -26,6 +34,8 @@ export interface Outcome {
   to?: Revision;
   started: string;
   ended?: string;
+  /** What has changed, unless it was a commit. */
+  trigger?: { kind: "secret" | "variable" | "values" | "image"; names: string };
 }
 
 export interface Identity {
@@ -52,7 +62,7 @@ export interface StackState {
   name: string;
   source: string;
   sync: string;
-  health: string;
+  display: Display;
   outcome: Outcome;
   label?: string;
   reasons?: Reason[];
@@ -96,14 +106,11 @@ export interface Site {
   link?: string;
   proxy?: string;
   answer?: string;
-  accepted?: string;
-  grade?: string;
-  trial?: boolean;
+  display: Display;
   asked?: string;
-  failingSince?: string;
+  changed?: string;
   /** Why a failure between deployments may go unnoticed. */
   notWatched?: string;
-  certificate?: { status: string; accepted?: boolean };
 }
 
 export interface Service {
@@ -113,10 +120,11 @@ export interface Service {
   desired: number;
   ready: number;
   updated: number;
-  health: string;
-  asleep?: boolean;
+  display: Display;
   step?: string;
   image: string;
+  /** Replaces image while tasks serve with another one. */
+  displayImage?: string;
   ports?: { published?: number; target: number; protocol?: string }[];
   revision: Revision;
   reason?: Reason;
@@ -201,6 +209,8 @@ export interface TaskDrift {
   compose?: boolean;
   task: string;
   nodeName?: string;
+  /** Whether the node will correct it. */
+  healed?: boolean;
   drift: { kind: string; path?: string; want?: string; have?: string }[];
 }
 
@@ -427,6 +437,7 @@ export interface Secret {
   stack?: string;
   since: string;
   nodes: number;
+  scope?: { source?: string; stack?: string };
 }
 
 export interface VariableScope {

@@ -2,9 +2,10 @@ import type { ComponentChildren, FunctionComponent } from "preact";
 import { useRef, useState } from "preact/hooks";
 import { type APIError, post, toAPIError } from "../api/client";
 import { type Query, refresh, useQuery } from "../api/query";
-import type { Operation, Stack } from "../api/types";
+import type { Backup, BackupVolume, Operation, Stack } from "../api/types";
 import { useCluster } from "../cluster";
 import { count, humanize } from "../format";
+import { href } from "../router";
 import { Loaded } from "./layout";
 import { closeDialog, Dialog, dialog, toast } from "./overlay";
 import { ConfirmAbort, ConfirmApproval, ConfirmPending, ConfirmPromotion, ConfirmRollback } from "./Release";
@@ -25,6 +26,7 @@ const labels: Record<string, string> = {
   "volume.recover": "Restore",
   "source.remove": "Remove",
   "var.remove": "Remove",
+  "secret.remove": "Remove",
 };
 
 /** The operations that show their effect and ask for confirmation. */
@@ -62,7 +64,9 @@ function useOperation(onError: (error: APIError) => void) {
       unanswered.current = { id, body };
       const result = await post<{ message?: string }>("/v1/operations", { ...operation, id });
       unanswered.current = undefined;
-      toast.set({ tone: "good", text: result.message ?? "Done." });
+      const { kind, stack = "", service = "" } = operation;
+      const link = kind === "job.run" ? { label: "See the run", href: href("services", stack, service) } : undefined;
+      toast.set({ tone: "good", text: result.message ?? "Done.", link });
       refresh();
       return true;
     } catch (error) {
@@ -214,12 +218,19 @@ function ConfirmJobRun({ operation }: Props) {
   );
 }
 
+/** Mirrors state.VolumeKey. */
+export function volumeKey({ node, kind, name }: BackupVolume) {
+  return `${node}/${kind}/${name.replace(/^\//, "")}`;
+}
+
 function ConfirmBackup({ operation }: Props) {
+  const keys = (operation.payload as { volumes?: string[] } | undefined)?.volumes;
+  const isSelected = ({ volumes }: Backup) => !keys || volumes.some((volume) => keys.includes(volumeKey(volume)));
   const backups = useQuery("volumes/backups", { stack: operation.stack ?? "" }, "never");
   return (
     <Confirm operation={operation} effect={backups}>
       {(all) =>
-        all.map(({ service, replica, repository, consistency }) => (
+        all.filter(isSelected).map(({ service, replica, repository, consistency }) => (
           <p>
             <strong>
               {service} {replica}

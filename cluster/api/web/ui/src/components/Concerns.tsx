@@ -158,7 +158,7 @@ export function Concerns({ concerns }: { concerns: Concern[] }) {
               )}
               {operation && <Action operation={operation} />}
               {steps?.map((step, n) => (
-                <StepButton key={step.kind + step.stack} step={step} primary={n === 0} />
+                <StepButton key={step.kind + step.stack} step={step} primary={n === 0 && !!step.deployment} />
               ))}
             </div>
           </div>

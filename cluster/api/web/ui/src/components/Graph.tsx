@@ -1,7 +1,7 @@
 import type { Route, Service, Stack, Task } from "../api/types";
 import { humanize } from "../format";
 import { href, taskHref } from "../router";
-import { serviceStatus, type Tone, taskName, taskStatus, toneOf } from "../status";
+import { type Tone, taskName, taskStatus, toneOf } from "../status";
 import { Icon, type IconName } from "./Icon";
 import { isWebURL } from "./text";
 
@@ -35,7 +35,7 @@ function entryBoxes(service: Service, routes: Route[], { down }: Stack): Box[] {
             failure?.message ??
             route.problems?.[0]?.message ??
             (route.tls === "off" ? "HTTP" : "HTTPS") + (route.weight ? ` · ${route.weight}% to canary` : ""),
-          tone: failure ? "bad" : route.problems?.length ? "warn" : "busy",
+          tone: failure ? "bad" : route.problems?.length ? "warn" : "neutral",
           link: isWebURL(route.url) ? route.url : undefined,
         }),
       ),
@@ -84,11 +84,10 @@ function layOut(stack: Stack, routes: Route[]) {
   let rows = 0;
   for (const service of stack.services) {
     const entries = entryBoxes(service, routes, stack);
-    const detail = service.schedule
-      ? `Schedule ${service.schedule.cron}`
-      : `${service.ready} of ${service.desired} ready`;
+    const size = service.schedule?.cron ?? `${service.ready} of ${service.desired} ready`;
+    const detail = `${service.display.text} · ${size}`;
     const link = href("services", stack.name, service.name);
-    const tone = toneOf(serviceStatus(service, stack.sites));
+    const tone = service.display.tone;
     const own: Box[] = [{ kind: "service", row: 0, title: service.name, detail, tone, link }];
     const details = stack.details[service.name];
     const tasks = taskBoxes(service, details?.steps && details.target);

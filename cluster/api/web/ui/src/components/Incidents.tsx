@@ -8,19 +8,30 @@ import { CommitID, Message } from "./text";
 
 const hour = 3_600_000;
 
-function describeLength({ seconds, count, ended, severity }: Fault) {
-  const length = `${severity === "critical" ? "down" : "for"} ${formatSeconds(seconds)}`;
-  return [count > 1 && `${count} times`, seconds > 0 && length + (ended ? "" : " so far")].filter(Boolean).join(", ");
+function describeLength({ seconds, count: times, crashes, ended, severity, outages }: Fault) {
+  const isDown = severity === "critical" || !!outages?.length;
+  const isCounting = !ended && !outages?.at(-1)?.ended;
+  return [
+    crashes ? `${crashes} ${crashes === 1 ? "crash" : "crashes"}` : times > 1 && `${times} times`,
+    seconds > 0 && `${isDown ? "down" : "for"} ${formatSeconds(seconds)}${isCounting ? " so far" : ""}`,
+  ]
+    .filter(Boolean)
+    .join(", ");
 }
 
+/** Links to what all tasks of the service wrote during an incident. */
 function logsOf({ kind, subject, stack, task, began, ended, marginSeconds = 0 }: Fault) {
   if (!stack || (!task && kind !== "service")) return undefined;
+  const service = subject.split("/")[1] ?? task?.slice(stack.length + 1).replace(/\.\d+\.\d+$/, "");
   const since = Date.parse(began) - (marginSeconds + 60) * 1000;
-  return periodHref(
-    { stack, task, service: subject.split("/")[1] },
-    since,
-    ended ? Date.parse(ended) + 1000 : undefined,
-  );
+  return periodHref({ stack, service }, since, ended ? Date.parse(ended) + 1000 : undefined);
+}
+
+/** Lists the outages, unless the only one is the incident itself. */
+function Outages({ fault: { outages = [], began, ended } }: { fault: Fault }) {
+  if (outages.length < 2 && outages.every((outage) => outage.began === began && outage.ended === ended)) return null;
+  const times = outages.map((o) => `${formatClock(o.began)}–${o.ended ? formatClock(o.ended) : "now"}`);
+  return <small class="outages">Outages: {times.join(", ")}</small>;
 }
 
 function Incident({ fault }: { fault: Fault }) {
@@ -43,6 +54,7 @@ function Incident({ fault }: { fault: Fault }) {
         </div>
         <p>
           <Message text={fault.cause} />
+          <Outages fault={fault} />
           <small>
             {notes.filter(Boolean).join(" · ")} {commit && ["· ", <CommitID revision={{ commit }} />]}
           </small>
@@ -67,6 +79,16 @@ export function Incidents({ faults }: { faults: Fault[] }) {
   );
 }
 
+function Folded({ faults, noun }: { faults: Fault[]; noun: string }) {
+  if (faults.length === 0) return null;
+  return (
+    <details class="folded">
+      <summary class="muted">{count(faults.length, noun)}</summary>
+      <Incidents faults={faults} />
+    </details>
+  );
+}
+
 export function LastDay() {
   const start = Date.now() - 24 * hour;
   const query = useQuery("incidents", { since: new Date(start - (start % hour)).toISOString() });
@@ -78,17 +100,13 @@ export function LastDay() {
       <Loaded query={query}>
         {({ incidents }) => {
           const recent = incidents.filter(isRecent);
-          const warnings = recent.filter(isWarning);
+          const others = recent.filter((fault) => !isWarning(fault));
           return (
             <>
               {recent.length === 0 && <p class="padded muted">No incident was recorded.</p>}
-              <Incidents faults={recent.filter((fault) => !isWarning(fault))} />
-              {warnings.length > 0 && (
-                <details class="folded">
-                  <summary class="muted">{count(warnings.length, "warning")}</summary>
-                  <Incidents faults={warnings} />
-                </details>
-              )}
+              <Incidents faults={others.filter(({ ended }) => !ended)} />
+              <Folded faults={others.filter(({ ended }) => ended)} noun="ended incident" />
+              <Folded faults={recent.filter(isWarning)} noun="warning" />
             </>
           );
         }}

@@ -25,6 +25,16 @@ function searchPattern(search: string) {
   return search ? new RegExp(`(${search.replace(/[^\w\s]/g, "\\$&")})`, "i") : undefined;
 }
 
+/** With a start, a query also reads the tasks that an update has replaced. */
+const everSince = new Date(1000).toISOString();
+
+/** Returns the time before which lines may be missing, because a replica has filled its tail. */
+function findCut(lines: LogLine[], tail: number) {
+  const replicas = Map.groupBy(lines, ({ task }) => task.replace(/\.\d+$/, ""));
+  const firsts = [...replicas.values()].flatMap((own) => (own.length >= tail ? own.slice(0, 1) : []));
+  return firsts.sort((a, b) => b.milliseconds - a.milliseconds)[0]?.time;
+}
+
 function download(lines: LogLine[], name: string) {
   const link = document.createElement("a");
   link.href = URL.createObjectURL(
@@ -50,11 +60,19 @@ export function Logs({ source: whole, services = [], tasks }: LogsProps) {
   const [chosenWrap, setWrap] = useParameter("wrap");
   const wrapsByDefault = useStore(isPhone);
   const wrap = chosenWrap ? chosenWrap === "1" : wrapsByDefault;
-  const source = services.includes(service) ? { ...whole, service } : whole;
+  const [until, setUntil] = useParameter("until");
+  const source: LogSource = {
+    ...(!whole.task && { since: everSince }),
+    ...whole,
+    ...(services.includes(service) && { service }),
+    ...(until && { until, follow: false }),
+  };
   const [search] = useParameter("q");
   const [tail, setTail] = useParameter("tail");
   const [following, setFollowing] = useState(true);
-  const [log, reconnect] = useLog(source, Number(tail) || defaultTail);
+  const size = Number(tail) || defaultTail;
+  const [log, reconnect] = useLog(source, size);
+  const cut = useMemo(() => findCut(log.lines, size) ?? (log.isCut ? log.lines[0]?.time : undefined), [log, size]);
   const pattern = useMemo(() => searchPattern(search), [search]);
   const lines = useMemo(
     () => (pattern ? log.lines.filter(({ text }) => pattern.test(text)) : log.lines),
@@ -88,6 +106,15 @@ export function Logs({ source: whole, services = [], tasks }: LogsProps) {
           <option value={n}>Last {count(n, "line")}</option>
         ))}
       </select>
+      <label class="row muted">
+        Until
+        <input
+          type="datetime-local"
+          step={1}
+          value={until && formatDateTime(until).replace(" ", "T")}
+          onChange={({ currentTarget: { value } }) => setUntil(value && new Date(value).toISOString())}
+        />
+      </label>
       <button type="button" aria-pressed={wrap} onClick={() => setWrap(wrap ? "0" : "1")}>
         Wrap
       </button>
@@ -98,7 +125,11 @@ export function Logs({ source: whole, services = [], tasks }: LogsProps) {
       >
         Download
       </button>
-      {log.state === "Ended" ? (
+      {until && !whole.since ? (
+        <button type="button" onClick={() => setUntil("")}>
+          Newest lines
+        </button>
+      ) : log.state === "Ended" ? (
         <button type="button" onClick={reconnect}>
           Reload
         </button>
@@ -115,6 +146,11 @@ export function Logs({ source: whole, services = [], tasks }: LogsProps) {
       {[...unreachable].map((node) => (
         <p class="banner warn">The output of the tasks on {node} is missing, because that node is unreachable.</p>
       ))}
+      {cut && (
+        <button type="button" class="more" onClick={() => setUntil(cut)}>
+          Load the lines before {formatDateTime(cut)}
+        </button>
+      )}
       {lines.length > 0 ? (
         <Viewport
           key={wrap ? `wrapped ${search}` : ""}
@@ -127,7 +163,8 @@ export function Logs({ source: whole, services = [], tasks }: LogsProps) {
         />
       ) : (
         <Empty icon="search" title={pattern ? "No matching lines" : "No output"}>
-          {source.since && !pattern && "Nothing was written then, it is no longer kept, or its node is unreachable."}
+          {pattern && cut && "Only the loaded lines were searched."}
+          {whole.since && !pattern && "Nothing was written then, it is no longer kept, or its node is unreachable."}
         </Empty>
       )}
     </Card>

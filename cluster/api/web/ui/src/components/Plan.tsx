@@ -48,14 +48,22 @@ export function useRevisionPlan(source: string | undefined, ref = "") {
   );
 }
 
+/** Replaces the hashes of the secret that carries a service's sealed variables with one line. */
+function withoutHashes(changes: Change[] | undefined, names = "") {
+  const shown = changes?.filter(({ path }) => !path.includes("[/sealed-variables]"));
+  const line = { path: names ? `the sealed value of ${names} changes` : "its sealed variables change" };
+  return shown?.length === changes?.length ? shown : [...(shown ?? []), line];
+}
+
 /** Returns the changed fields of a step, named as in the stack's files. */
 function fieldsOf({ compose }: Preview, { stack = "", service, fields }: PlanStep) {
-  return fields?.map((field) => asWritten(field, service, compose?.includes(stack)));
+  return withoutHashes(fields)?.map((field) => asWritten(field, service, compose?.includes(stack)));
 }
 
 /** Returns what the rollout of a service changes, named as in the stack's files. */
-export function rolloutChanges({ details, compose }: Stack, service = "") {
-  return details[service]?.changes?.map((change) => asWritten(change, service, compose));
+export function rolloutChanges({ details, compose, outcome: { trigger } }: Stack, service = "") {
+  const names = trigger?.kind === "variable" ? trigger.names : "";
+  return withoutHashes(details[service]?.changes, names)?.map((change) => asWritten(change, service, compose));
 }
 
 export function Plan({ preview, stack }: { preview: Preview; stack?: string }) {

@@ -71,8 +71,13 @@ export function SiteHistory({ site, record }: { site: Site; record: IncidentList
           <Part span={span} kind="up" />
         ))}
         {faults.map((fault) => (
-          <Part span={fault} kind={outages.includes(fault) ? "down" : "failing"} />
+          <Part span={fault} kind={outages.includes(fault) && !fault.outages ? "down" : "failing"} />
         ))}
+        {outages
+          .flatMap((fault) => fault.outages ?? [])
+          .map((span) => (
+            <Part span={span} kind="down" />
+          ))}
         {deployments.map(({ started }) => (
           <Part span={{ began: started, ended: started }} kind="deployment" />
         ))}

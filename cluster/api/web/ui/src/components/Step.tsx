@@ -42,7 +42,7 @@ const dialogs = {
 export function StepButton({ step, primary }: { step: Step; primary: boolean }) {
   const { identity, overview } = useCluster();
   const { kind, stack, service, revision, deployment } = step;
-  if (kind === "retry" || kind === "rollback")
+  if (kind !== "accept" && kind !== "rollback-with-data")
     return <Action operation={{ kind, stack, service, revision, deployment }} primary={primary} />;
   const { operation, label, Confirmation } = dialogs[kind];
   if (!identity.operations.includes(operation)) return null;

@@ -18,7 +18,10 @@ async function loadTerminal(): Promise<typeof import("../terminal")> {
   return module;
 }
 
-/** A terminal in a task. Only a click starts a session, so a link cannot run a command. */
+/**
+ * A terminal in a task. Only a click starts a session, so a link cannot run a command. Its output stays when no
+ * container is left.
+ */
 export function Terminal({ task, containers }: { task: string; containers: string[] }) {
   const screen = useRef<HTMLDivElement>(null);
   const [request, setRequest] = useState<TerminalOptions["request"]>();
@@ -29,6 +32,16 @@ export function Terminal({ task, containers }: { task: string; containers: strin
     if (!request || !parent) return;
     let isWanted = true;
     let close = () => {};
+    let typedAhead = "";
+    const loading = new AbortController();
+    const keepKey = (event: KeyboardEvent) => {
+      const text = event.key === "Enter" ? "\r" : event.key;
+      if (text.length > 1 || event.ctrlKey || event.metaKey) return;
+      typedAhead += text;
+      event.preventDefault();
+      event.stopPropagation();
+    };
+    addEventListener("keydown", keepKey, { capture: true, signal: loading.signal });
     const options = {
       parent,
       request,
@@ -36,17 +49,21 @@ export function Terminal({ task, containers }: { task: string; containers: strin
       onConnected: () => setConnected(true),
       onEnd: setEnding,
     };
-    loadTerminal().then(
-      ({ openTerminal }) => {
-        if (isWanted) close = openTerminal(options);
-      },
-      () => setEnding("The terminal failed to load; reload the page."),
-    );
+    loadTerminal()
+      .finally(() => loading.abort())
+      .then(
+        ({ openTerminal }) => {
+          if (isWanted) close = openTerminal({ ...options, typedAhead });
+        },
+        () => setEnding("The terminal failed to load; reload the page."),
+      );
     return () => {
       isWanted = false;
+      loading.abort();
       close();
     };
   }, [request]);
+  if (!request && containers.length === 0) return null;
   const isOpen = !!request && !ending;
   const submit = (form: HTMLFormElement) => {
     const fields = new FormData(form);
@@ -80,7 +97,9 @@ export function Terminal({ task, containers }: { task: string; containers: strin
         spellcheck={false}
         autocapitalize="off"
       />
-      <button type="submit">{isOpen ? "Disconnect" : "Connect"}</button>
+      <button type="submit" disabled={!isOpen && containers.length === 0}>
+        {isOpen ? "Disconnect" : "Connect"}
+      </button>
     </form>
   );
   return (

@@ -9,7 +9,9 @@ const toastDuration = 6000;
 
 /** The open dialog. It lives outside the page, so live updates cannot change what it confirms. */
 export const dialog = new Store<ComponentChildren>(null);
-export const toast = new Store<{ tone: "good" | "bad"; text: string } | null>(null);
+export const toast = new Store<{ tone: "good" | "bad"; text: string; link?: { label: string; href: string } } | null>(
+  null,
+);
 
 export function closeDialog() {
   dialog.set(null);
@@ -78,7 +80,12 @@ export function Overlays() {
           <div class={`toast ${current.tone}`}>
             <Icon name={current.tone} />
             <p>
-              <Message text={current.text} />
+              <Message text={current.text} />{" "}
+              {current.link && (
+                <a class="command" href={current.link.href}>
+                  {current.link.label}
+                </a>
+              )}
             </p>
             <button type="button" onClick={() => toast.set(null)}>
               Dismiss

@@ -1,5 +1,5 @@
 import type { ComponentChildren } from "preact";
-import type { Revision } from "../api/types";
+import type { Display, Revision } from "../api/types";
 import { useCluster } from "../cluster";
 import { formatDuration, humanize } from "../format";
 import { href, logsHref } from "../router";
@@ -7,6 +7,11 @@ import { type Tone, toneOf } from "../status";
 
 export function Badge({ status, tone = toneOf(status) }: { status: string; tone?: Tone }) {
   return <span class={`badge ${tone}`}>{humanize(status)}</span>;
+}
+
+/** Prints the state of a stack, service, job or site as the server words it. */
+export function State({ of: { display } }: { of: { display: Display } }) {
+  return <Badge status={display.text} tone={display.tone} />;
 }
 
 /** An image reference that wraps between its parts, and within a digest. */

@@ -1,23 +1,27 @@
 import { useQuery } from "../api/query";
-import type { Backup, VolumeOperation } from "../api/types";
+import type { Backup, Snapshot, VolumeOperation } from "../api/types";
 import { useCluster } from "../cluster";
-import { Action } from "../components/Action";
+import { Action, volumeKey } from "../components/Action";
 import { Card, Empty, Loaded, Table } from "../components/layout";
 import { Dialog, dialog } from "../components/overlay";
 import { Badge, CommitID, Dash, Message, Meter, StackLink, Time } from "../components/text";
 import { formatBytes } from "../format";
 import { AddRepository } from "./Repository";
-import { Restore } from "./Restore";
+import { Restore, volumesIn } from "./Restore";
 
-function Snapshots({ stack }: { stack: string }) {
+/** Lists the snapshots of one row. Those that belong to no row, as of a removed service, are in each list. */
+function Snapshots({ backup }: { backup: Backup }) {
+  const { stack, service } = backup;
   const backups = useQuery("volumes/backups", { stack }).data ?? [];
   const query = useQuery("volumes/snapshots", { stack }, "never"); // each request runs restic
+  const isListed = (s: Snapshot) =>
+    s.service === service || volumesIn(s, backup).length > 0 || !backups.some((b) => b.service === s.service);
   return (
-    <Dialog title={`Snapshots of ${stack}`}>
+    <Dialog title={`Snapshots of ${stack}/${service}`}>
       <Loaded query={query}>
         {(snapshots) => (
           <Table
-            rows={snapshots.toSorted((a, b) => Date.parse(b.time) - Date.parse(a.time))}
+            rows={snapshots.filter(isListed).toSorted((a, b) => Date.parse(b.time) - Date.parse(a.time))}
             rowKey={(s) => s.id}
             empty={<Empty icon="volumes" title="No snapshots yet" />}
             columns={{
@@ -91,10 +95,18 @@ export function Backups({ stack }: { stack: string }) {
                   <AddRepository name={b.repository} />
                 ) : (
                   <>
-                    <button type="button" onClick={() => dialog.set(<Snapshots stack={b.stack} />)}>
+                    <button type="button" onClick={() => dialog.set(<Snapshots backup={b} />)}>
                       Snapshots
                     </button>
-                    {!b.nodeLost && <Action operation={{ kind: "volume.backup", stack: b.stack }} />}
+                    {!b.nodeLost && (
+                      <Action
+                        operation={{
+                          kind: "volume.backup",
+                          stack: b.stack,
+                          payload: { volumes: b.volumes.map(volumeKey) },
+                        }}
+                      />
+                    )}
                   </>
                 ),
             }}

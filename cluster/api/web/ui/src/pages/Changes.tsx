@@ -4,6 +4,7 @@ import { asWritten } from "../api/compose";
 import { useLoader, useQuery } from "../api/query";
 import type { Difference, Stack, TaskDrift } from "../api/types";
 import { useCluster } from "../cluster";
+import { Action } from "../components/Action";
 import { Card, Empty, Loaded, usePaging } from "../components/layout";
 import { Diff, Plan, useRevisionPlan } from "../components/Plan";
 import { Badge, CommitID, ExternalLink, Message } from "../components/text";
@@ -11,18 +12,29 @@ import { href } from "../router";
 
 const driftInterval = 5000;
 
+function isHeld({ sync, suspended, pinned }: Stack) {
+  return sync === "Blocked" || (sync !== "Synced" && (suspended || pinned));
+}
+
+/** Counts the steps that wait, and the tasks that were changed on their nodes. */
+export function useChangeCount(stack: Stack) {
+  const drift = useQuery("drift", { stack: stack.name }, 6 * driftInterval).data ?? [];
+  return (stack.pending?.steps.length ?? (isHeld(stack) ? 1 : 0)) + drift.filter((d) => !isUnchecked(d)).length;
+}
+
 function PendingPlan({ stack }: { stack: Stack }) {
   const source = useCluster().overview.sources.find(({ name }) => name === stack.source);
-  const isHeld = stack.sync === "Blocked" || (stack.sync !== "Synced" && (stack.suspended || stack.pinned));
-  const needsPlanning = !stack.pending && isHeld;
+  const needsPlanning = !stack.pending && isHeld(stack);
   const planned = useRevisionPlan(needsPlanning ? stack.source : undefined, source?.seen?.commit);
   const plan = stack.pending ? { data: stack.pending } : planned;
-  const why = <Message text={stack.reasons?.[0]?.message ?? "The stack follows the newest revision."} />;
+  const why = stack.reasons?.[0];
   if (!stack.pending && !needsPlanning)
     return (
       <Card title="Pending plan">
         <Empty icon={stack.sync === "Synced" ? "good" : "neutral"} title="No pending plan">
-          {why}
+          {stack.sync === "Failed"
+            ? "The newest commit does not render. See Policy."
+            : "No commit waits to be deployed."}
         </Empty>
       </Card>
     );
@@ -31,7 +43,11 @@ function PendingPlan({ stack }: { stack: Stack }) {
       <Loaded query={plan}>
         {(preview) => (
           <div class="padded column">
-            <p class="muted">{why}</p>
+            {!preview.steps.some((step) => step.stack === stack.name && step.reason?.id === why?.id) && (
+              <p class="muted">
+                <Message text={why?.message} />
+              </p>
+            )}
             <Plan preview={preview} stack={stack.name} />
           </div>
         )}
@@ -43,7 +59,12 @@ function PendingPlan({ stack }: { stack: Stack }) {
 const isUnchecked = ({ drift }: Pick<TaskDrift, "drift">) => drift[0]?.kind === "unchecked";
 
 function Sides({ drift, service, compose }: Omit<TaskDrift, "task">) {
-  if (isUnchecked({ drift })) return <Message text={`Could not be checked: ${drift[0]?.have}`} />;
+  if (isUnchecked({ drift }))
+    return (
+      <p class="banner warn">
+        <Message text={`Not checked: ${drift[0]?.have}`} />
+      </p>
+    );
   const [first] = drift;
   if (!first?.path && first?.have === "defined") return <p>Deployed, but no longer in Git.</p>;
   if (!first?.path && first?.want === "defined") return <p>In Git, but not deployed.</p>;
@@ -69,17 +90,19 @@ function Differences({ stack }: { stack: Stack }) {
   // A Synced stack needs no rendering, but differs if it is stopped, or kept without pruning.
   const isSynced = stack.sync === "Synced";
   const query = useLoader(path + version, load, isSynced ? driftInterval : "never");
-  if (query.data?.length === 0 || (isSynced && !query.data)) return null;
+  // An entry without fields has only the reason, which the pending plan of a held stack repeats.
+  const isListed = ({ drift }: Difference) => drift.length > 0 || !isHeld(stack);
+  if (query.data?.filter(isListed).length === 0 || (isSynced && !query.data)) return null;
   return (
     <Card title="Git against what runs">
       <Loaded query={query}>
         {(services) => (
           <div class="padded column">
-            {services.map(({ task, running, git, reason, drift, service, compose }) => (
+            {services.filter(isListed).map(({ task, running, git, reason, drift, service, compose }) => (
               <div class="column tight">
                 <p>
                   <strong>{task}</strong>{" "}
-                  {!isUnchecked({ drift }) && (
+                  {running?.commit && (
                     <span class="muted">
                       running <CommitID revision={running} />, Git <CommitID revision={git} />
                     </span>
@@ -88,7 +111,9 @@ function Differences({ stack }: { stack: Stack }) {
                 {drift.length > 0 ? (
                   <Sides drift={drift} service={service} compose={compose} />
                 ) : (
-                  <Message text={reason?.message} />
+                  <p>
+                    <Message text={reason?.message} />
+                  </p>
                 )}
               </div>
             ))}
@@ -99,23 +124,39 @@ function Differences({ stack }: { stack: Stack }) {
   );
 }
 
+/** Says how a change on a node ends. A restart does not restore a writable mount or a seed. */
+function DriftStep({ stack, service, drift, healed }: Omit<TaskDrift, "task"> & { stack: string }) {
+  if (healed) return <p class="muted">The node will correct this.</p>;
+  if (!service) return <p class="muted">gitopsd does not manage this; remove it on the node.</p>;
+  const [first] = drift;
+  if (first?.kind === "file" && first.want) return <p class="muted">These files stay on the node as they are.</p>;
+  return (
+    <div class="row">
+      <span class="muted grow">Commit the change to keep it, or restart {service} to undo it.</span>
+      <Action operation={{ kind: "restart", stack, service }} />
+    </div>
+  );
+}
+
 function Drift({ stack }: { stack: Stack }) {
   return (
     <Card title="Drift">
       <Loaded query={useQuery("drift", { stack: stack.name }, driftInterval)}>
         {(tasks) =>
           tasks.length === 0 ? (
-            <Empty icon={stack.sync === "Synced" ? "good" : "neutral"} title="No changes on the nodes">
-              No container or mounted file was changed by hand.
+            <Empty icon="neutral" title="No drift found">
+              Running containers were compared by their images, limits and mounted files. What a container writes
+              outside its mounts is not checked.
             </Empty>
           ) : (
             <div class="padded column">
-              {tasks.map(({ task, nodeName, drift }) => (
+              {tasks.map(({ task, nodeName, drift, service, healed }) => (
                 <div class="column tight">
                   <p>
-                    <strong>{task}</strong> <span class="muted">on {nodeName}</span>
+                    <strong>{task}</strong> {nodeName && <span class="muted">on {nodeName}</span>}
                   </p>
                   <Sides drift={drift} />
+                  {!isUnchecked({ drift }) && <DriftStep stack={stack.name} {...{ service, drift, healed }} />}
                 </div>
               ))}
             </div>

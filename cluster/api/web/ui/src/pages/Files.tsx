@@ -15,7 +15,7 @@ function Content({ file: { text = "", masked, withheld } }: { file: StackFile })
   const lines = text.replace(/\n$/, "").split("\n");
   return (
     <>
-      {masked && <p class="padded muted">What looks like a secret appears as ***.</p>}
+      {masked && <p class="padded muted">What looks like a secret appears as ***, with the rest of its line.</p>}
       {/* biome-ignore lint/a11y/noNoninteractiveTabindex: the keyboard must be able to scroll it */}
       <div class="file" tabIndex={0}>
         <pre aria-hidden="true">{lines.map((_, i) => i + 1).join("\n")}</pre>

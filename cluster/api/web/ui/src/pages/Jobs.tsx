@@ -2,8 +2,9 @@ import { useQuery } from "../api/query";
 import type { Service } from "../api/types";
 import { Action } from "../components/Action";
 import { Card, Empty, Loaded, PageHeader, Table } from "../components/layout";
-import { Badge, Dash, ServiceLink, StackLink, Time } from "../components/text";
+import { Badge, Dash, ServiceLink, StackLink, State, Time } from "../components/text";
 import { count } from "../format";
+import { taskHref } from "../router";
 import { taskStatus } from "../status";
 import { Tasks } from "./Task";
 
@@ -14,9 +15,9 @@ function newestRuns(jobs: Service[]) {
 function LastRun({ job }: { job: Service }) {
   const [run] = newestRuns([job]);
   return run ? (
-    <>
+    <a href={taskHref(run.id)}>
       <Badge status={taskStatus(run)} /> <Time at={run.made} />
-    </>
+    </a>
   ) : (
     <Dash />
   );
@@ -43,6 +44,7 @@ export function JobsPage() {
                 columns={{
                   Job: (j) => <ServiceLink stack={j.stack} name={j.name} />,
                   Stack: (j) => <StackLink name={j.stack} />,
+                  State: (j) => <State of={j} />,
                   Schedule: ({ schedule }) =>
                     schedule ? (
                       <>

@@ -1,11 +1,11 @@
 import { useQuery } from "../api/query";
-import type { ClusterNode, ContainerStats } from "../api/types";
+import type { ClusterNode } from "../api/types";
 import { useIntervals } from "../components/Chart";
 import { Card, Empty, Facts, Loaded, NodeErrors, PageHeader, Table } from "../components/layout";
 import { coresOf } from "../components/metrics";
 import { Badge, Dash, Meter } from "../components/text";
 import { UsageHistory } from "../components/UsageHistory";
-import { formatBytes, humanize, parseBytes } from "../format";
+import { count, formatBytes, humanize, parseBytes } from "../format";
 import { taskHref, useParameter } from "../router";
 import { nodeStatus } from "../status";
 import { labelsOf, NodeAction, usageMeters } from "./Nodes";
@@ -45,10 +45,8 @@ function Containers({ node }: { node: ClusterNode }) {
   const stats = useQuery("stats", { node: node.id }, 3000);
   const interval = useIntervals(stats, 1).at(-1);
   const running = (interval?.after ?? stats.data)?.containers ?? [];
-  const rows: (Partial<ContainerStats> & { task: string; cores?: number })[] = [
-    ...running.map((c) => ({ ...c, cores: coresOf(c, interval?.before) })),
-    ...node.tasks.filter((task) => !running.some((c) => c.task === task)).map((task) => ({ task })),
-  ];
+  const rows = running.map((c) => ({ ...c, cores: coresOf(c, interval?.before) }));
+  const others = node.tasks.filter((task) => !running.some((c) => c.task === task));
   const key = order === "cpu" ? "cores" : "memoryWorkingSet";
   const error = stats.error?.message ?? stats.data?.errors?.[node.name];
   const tools = (
@@ -63,7 +61,7 @@ function Containers({ node }: { node: ClusterNode }) {
       <Table
         rows={rows.sort((a, b) => (b[key] ?? -1) - (a[key] ?? -1))}
         rowKey={(c) => `${c.task} ${c.container}`}
-        empty={<Empty icon="task" title="No tasks" />}
+        empty={<Empty icon="task" title="No measured containers" />}
         columns={{
           Task: (c) => (
             <>
@@ -77,6 +75,18 @@ function Containers({ node }: { node: ClusterNode }) {
           CPU: (c) => <Use value={c.cores} limit={c.cpuLimit} format={formatCores} />,
         }}
       />
+      {others.length > 0 && (
+        <details class="folded">
+          <summary class="muted">{count(others.length, "other task")}</summary>
+          <div class="row padded">
+            {others.map((task) => (
+              <a class="name" href={taskHref(task)}>
+                {task}
+              </a>
+            ))}
+          </div>
+        </details>
+      )}
     </Card>
   );
 }

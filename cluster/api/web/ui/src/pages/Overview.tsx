@@ -5,10 +5,10 @@ import { Concerns } from "../components/Concerns";
 import { LastDay } from "../components/Incidents";
 import { Card, Empty, PageHeader, Search, Table } from "../components/layout";
 import { NodeFilter } from "../components/NodeFilter";
-import { Badge, CommitID, Dash, Meter, StackLink, Time } from "../components/text";
+import { Badge, CommitID, Dash, Meter, StackLink, State, Time } from "../components/text";
 import { count, humanize, matches } from "../format";
 import { href, useParameter } from "../router";
-import { nodeStatus, toneOf, tones } from "../status";
+import { nodeStatus, tones } from "../status";
 import { PullRequests } from "./Changes";
 import { AddSource, Sources } from "./Sources";
 
@@ -20,7 +20,7 @@ function Stacks() {
       .toReversed()
       .map((c) => [c.stack, toneOfConcern(c)]),
   );
-  const urgency = (stack: StackSummary) => tones.indexOf(worst.get(stack.name) ?? toneOf(stack.health));
+  const urgency = (stack: StackSummary) => tones.indexOf(worst.get(stack.name) ?? stack.display.tone);
   const [search] = useParameter("q");
   const [node, setNode] = useParameter("node");
   const nodes = stacks.map((s) => s.node);
@@ -32,7 +32,7 @@ function Stacks() {
   );
   const rows = stacks
     .filter((s) => !node || !s.node || s.node === node)
-    .filter((s) => !search || matches(search, s.name, s.source, s.health, humanize(s.sync)))
+    .filter((s) => !search || matches(search, s.name, s.source, s.display.text, humanize(s.sync)))
     .sort((a, b) => urgency(a) - urgency(b));
   const empty =
     stacks.length > 0 ? (
@@ -53,7 +53,7 @@ function Stacks() {
         columns={{
           Stack: (s) => <StackLink name={s.name} />,
           ...(nodes.some(Boolean) && { Node: (s: StackSummary) => s.node ?? <span class="muted">Any</span> }),
-          Health: (s) => <Badge status={s.health} />,
+          Health: (s) => <State of={s} />,
           Sync: (s) => <Badge status={s.sync} />,
           Tasks: (s) => (s.desiredTasks > 0 ? <Meter value={s.readyTasks} total={s.desiredTasks} /> : <Dash />),
           "Last deployment": ({ outcome, label }) =>
@@ -102,7 +102,7 @@ export function OverviewPage() {
   const { stacks, noQuorum } = cluster.overview;
   const concerns = concernsOf(cluster);
   const hasPeers = cluster.nodes.length > 1;
-  const healthy = stacks.filter((s) => s.health === "Healthy").length;
+  const healthy = stacks.filter((s) => s.display.tone === "good").length;
   const tasks = stacks.reduce((sum, s) => sum + s.readyTasks, 0);
   return (
     <>
@@ -119,8 +119,8 @@ export function OverviewPage() {
           <Concerns concerns={[{ tone: "good", title: "Nothing needs attention" }]} />
         </div>
       )}
-      {stacks.length > 0 && <LastDay />}
       <Stacks />
+      {stacks.length > 0 && <LastDay />}
       <PullRequests />
       {!cluster.identity.stacks && (
         <div class={hasPeers ? "split" : undefined}>

@@ -1,5 +1,5 @@
 import type { Backup, BackupVolume, Snapshot } from "../api/types";
-import { Confirm } from "../components/Action";
+import { Confirm, volumeKey } from "../components/Action";
 import { OpenDialog } from "../components/Form";
 import { CommitID } from "../components/text";
 import { formatDateTime } from "../format";
@@ -11,7 +11,7 @@ function nameInSnapshot({ name, kind }: BackupVolume, stack: string) {
 }
 
 /** Returns the volumes that a snapshot can restore. As in the CLI, data of another node's separate copy cannot. */
-function volumesIn(snapshot: Snapshot, backup: Backup) {
+export function volumesIn(snapshot: Snapshot, backup: Backup) {
   const node = backup.volumes[0]?.node;
   const isSeparate =
     backup.replica === node || snapshot.replica === snapshot.nodeId || backup.rejectedNodes?.includes(snapshot.nodeId);
@@ -33,7 +33,7 @@ export function Restore({ snapshot, backups }: { snapshot: Snapshot; backups: Ba
   const items = targets.map((backup) => ({
     snapshot: snapshot.id,
     service: backup.service,
-    volumes: volumesIn(snapshot, backup).map(({ node, kind, name }) => `${node}/${kind}/${name.replace(/^\//, "")}`),
+    volumes: volumesIn(snapshot, backup).map(volumeKey),
   }));
   const operation = { kind: isLost ? "volume.recover" : "volume.restore", stack, payload: { items } };
   return (

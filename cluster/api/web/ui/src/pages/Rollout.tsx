@@ -98,12 +98,13 @@ function Rollout({ stack, service, detail, traffic }: RolloutProps) {
   const outdated = running.filter(({ spec }) => spec !== detail.target).map(({ id }) => id);
   const [stable, canary] = isRollback ? [current, outdated] : [outdated, current];
   const isFailing = service.reason?.id === "rollout.canary-failing";
+  const isWaiting = ["rollout.promote", "rollout.halted"].includes(service.reason?.id ?? "");
   const actions = !isRollback && (
     <>
       {accepts("abort") && <Action operation={{ kind: "abort", ...target }} primary={isFailing} />}
       {accepts("pause") && <Action operation={{ kind: "pause", ...target }} />}
       {detail.steps && accepts("promote") && <Action operation={{ kind: "promote", full: true, ...target }} />}
-      {accepts("promote") && <Action operation={{ kind: "promote", ...target }} primary={!isFailing} />}
+      {accepts("promote") && <Action operation={{ kind: "promote", ...target }} primary={isWaiting} />}
     </>
   );
   const progress = `${service.updated} of ${count(service.desired, "task")} updated`;

@@ -3,9 +3,10 @@ import { APIError } from "../api/client";
 import { useQuery } from "../api/query";
 import type { Secret } from "../api/types";
 import { useCluster } from "../cluster";
+import { Confirm } from "../components/Action";
 import { type Entries, Field, Form, OpenDialog } from "../components/Form";
 import { Card, Empty, Loaded, PageHeader, Search, Table } from "../components/layout";
-import { StackLink, Time } from "../components/text";
+import { Message, StackLink, Time } from "../components/text";
 import { count, matches } from "../format";
 import { useParameter } from "../router";
 import { Variables } from "./Variables";
@@ -57,7 +58,9 @@ function SecretForm({ secrets, initial = "" }: { secrets: Secret[]; initial?: st
       <Field type="file" label="Or a file" name="file" hint="Its exact bytes, including a final newline." />
       {exists ? (
         <p class="banner warn">
-          The current value of {name} cannot be recovered. Tasks that use the secret are replaced.
+          <Message
+            text={`Tasks that use the secret are replaced. \`gitopsctl secret revert ${name.trim()}\` brings the current value back.`}
+          />
         </p>
       ) : (
         <label>
@@ -74,8 +77,16 @@ function SecretForm({ secrets, initial = "" }: { secrets: Secret[]; initial?: st
   );
 }
 
+function describeScope({ scope, stack = scope?.stack }: Secret) {
+  if (stack) return `Stack ${stack}`;
+  return scope?.source ? `Source ${scope.source}` : "All sources";
+}
+
 function Secrets({ secrets }: { secrets: Secret[] }) {
   const [search] = useParameter("q");
+  const missing = useCluster().overview.concerns.filter(
+    ({ reason, causedBy }) => reason === "secret.missing" && !causedBy,
+  );
   const tools = (
     <OpenDialog kind="secret.set" label="Set secret">
       <SecretForm secrets={secrets} />
@@ -83,6 +94,11 @@ function Secrets({ secrets }: { secrets: Secret[] }) {
   );
   return (
     <Card title={count(secrets.length, "secret")} tools={tools}>
+      {missing.map(({ subject, cause, message }) => (
+        <p class="banner warn">
+          <Message text={`${subject} waits: ${cause ?? message}`} />
+        </p>
+      ))}
       <Table
         rows={secrets.filter((s) => matches(search, s.name, s.stack))}
         rowKey={(s) => s.name}
@@ -90,13 +106,31 @@ function Secrets({ secrets }: { secrets: Secret[] }) {
         columns={{
           Secret: (s) => <strong>{s.name}</strong>,
           "Set by": (s) => (s.stack ? <StackLink name={s.stack} /> : "A user"),
+          "Available to": describeScope,
           "Readable on": (s) => count(s.nodes, "node"),
           Changed: (s) => <Time at={s.since} />,
           Actions: (s) =>
             !s.stack && (
-              <OpenDialog kind="secret.set" label="Replace">
-                <SecretForm secrets={secrets} initial={s.name} />
-              </OpenDialog>
+              <>
+                <OpenDialog kind="secret.set" label="Replace">
+                  <SecretForm secrets={secrets} initial={s.name} />
+                </OpenDialog>
+                <OpenDialog kind="secret.remove" label="Remove">
+                  <Confirm
+                    operation={{ kind: "secret.remove", secret: { name: s.name } }}
+                    effect={{ data: s }}
+                    subject={s.name}
+                    danger
+                  >
+                    {() => (
+                      <p>
+                        This deletes the value and the earlier ones for good. It is refused while a stack uses the
+                        secret.
+                      </p>
+                    )}
+                  </Confirm>
+                </OpenDialog>
+              </>
             ),
         }}
       />

@@ -5,10 +5,9 @@ import { useCluster } from "../cluster";
 import { ServiceActions } from "../components/Action";
 import { Concerns } from "../components/Concerns";
 import { Card, Empty, Facts, Loaded, PageHeader } from "../components/layout";
-import { Badge, CommitID, ExternalLink, ImageName, Meter, StackLink } from "../components/text";
+import { CommitID, ExternalLink, ImageName, Meter, StackLink, State } from "../components/text";
 import { UsageHistory } from "../components/UsageHistory";
-import { logsHref } from "../router";
-import { serviceStatus } from "../status";
+import { logsHref, taskHref } from "../router";
 import { Tasks } from "./Task";
 
 function isNested(value: unknown): value is object {
@@ -90,17 +89,24 @@ function Details({ stack, service }: { stack: Stack; service: Service }) {
   const routes = useQuery("routes", { stack: stack.name }).data?.filter((route) => route.service === name) ?? [];
   const format = (value: ServiceConfig) =>
     toLines(withoutInternals(withRoutePorts(value, routes)) as object).join("\n");
+  const running = service.tasks?.find(({ desired, report }) => desired === "run" && report.phase === "running");
+  const canExec = useCluster().identity.operations.includes("exec");
   const actions = (
     <>
       <a class="button" href={logsHref(scope)}>
         Logs
       </a>
+      {running && canExec && (
+        <a class="button" href={taskHref(running.id)}>
+          Terminal
+        </a>
+      )}
       <ServiceActions stack={stack} service={name} />
     </>
   );
   return (
     <>
-      <PageHeader title={name} badges={<Badge status={serviceStatus(service, stack.sites)} />} actions={actions}>
+      <PageHeader title={name} badges={<State of={service} />} actions={actions}>
         Service of <StackLink name={stack.name} />
       </PageHeader>
       <div class="card">
@@ -109,7 +115,7 @@ function Details({ stack, service }: { stack: Stack; service: Service }) {
             ...(schedule
               ? { Schedule: <code>{schedule.cron}</code> }
               : { Ready: <Meter value={service.ready} total={service.desired} /> }),
-            Image: <ImageName name={service.image} />,
+            Image: <ImageName name={service.displayImage ?? service.image} />,
             Revision: <CommitID revision={service.revision} />,
           }}
         />

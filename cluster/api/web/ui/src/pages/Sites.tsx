@@ -2,10 +2,9 @@ import { useQuery } from "../api/query";
 import { Action } from "../components/Action";
 import { Card, Empty, Loaded, Search, Table } from "../components/layout";
 import { HistoryLegend, SiteHistory } from "../components/SiteHistory";
-import { Badge, Dash, ExternalLink, Message, NodeLink, ServiceLink, Time } from "../components/text";
+import { Dash, ExternalLink, Message, NodeLink, ServiceLink, State, Time } from "../components/text";
 import { matches } from "../format";
 import { useParameter } from "../router";
-import { siteStatus } from "../status";
 
 /** Lists the sites of one stack, or of all. */
 export function Sites({ stack }: { stack?: string }) {
@@ -37,21 +36,18 @@ export function Sites({ stack }: { stack?: string }) {
               Machine: (s) => <NodeLink name={s.node} />,
               Through: (s) => s.proxy ?? <Dash />,
               Answer: (s) => s.answer ?? <Dash />,
-              Result: (s) => {
-                const status = siteStatus(s);
-                return (
-                  <div>
-                    {status ? <Badge status={status} /> : !s.notWatched && <Dash />}
-                    {s.notWatched && (
-                      <details class="muted">
-                        <summary>not watched</summary>
-                        <Message text={s.notWatched} />
-                      </details>
-                    )}
-                  </div>
-                );
-              },
-              "Same since": (s) => <Time at={s.grade === "failing" ? s.failingSince : s.asked} />,
+              Result: (s) => (
+                <>
+                  <State of={s} />
+                  {s.notWatched && (
+                    <details class="muted">
+                      <summary>Why it is not watched</summary>
+                      <Message text={s.notWatched} />
+                    </details>
+                  )}
+                </>
+              ),
+              "Same since": (s) => <Time at={s.changed ?? s.asked} />,
             }}
           />
         )}

@@ -9,11 +9,11 @@ import { Concerns } from "../components/Concerns";
 import { Graph } from "../components/Graph";
 import { Logs } from "../components/Logs";
 import { Card, Empty, Loaded, NotFound, PageHeader, Table } from "../components/layout";
-import { Badge, CommitID, Dash, ImageName, Message, Meter, ServiceLink, Time } from "../components/text";
+import { Badge, CommitID, Dash, ImageName, Message, Meter, ServiceLink, State, Time } from "../components/text";
 import { humanize } from "../format";
 import { href } from "../router";
-import { findReason, serviceStatus } from "../status";
-import { Changes } from "./Changes";
+import { findReason } from "../status";
+import { Changes, useChangeCount } from "./Changes";
 import { Events } from "./Events";
 import { Files } from "./Files";
 import { History } from "./History";
@@ -87,9 +87,9 @@ function Summary({ stack }: Props) {
           }
           columns={{
             Service: (s) => <ServiceLink stack={s.stack} name={s.name} />,
-            Health: (s) => <Badge status={serviceStatus(s, stack.sites)} />,
+            Health: (s) => <State of={s} />,
             Tasks: (s) => (s.schedule ? <Dash /> : <Meter value={s.ready} total={s.desired} />),
-            Image: (s) => <ImageName name={s.image} />,
+            Image: (s) => <ImageName name={s.displayImage ?? s.image} />,
             Revision: (s) => <CommitID revision={s.revision} />,
             Actions: (s) => <ServiceActions stack={stack} service={s.name} />,
           }}
@@ -151,7 +151,7 @@ function Header({ stack }: Props) {
       actions={actions}
       badges={
         <>
-          <Badge status={stack.health} />
+          <State of={stack} />
           <Badge status={stack.sync} />
         </>
       }
@@ -172,7 +172,7 @@ function Header({ stack }: Props) {
 function Tabs({ stack, current }: Props & { current: string }) {
   const counters: Record<string, number | undefined> = {
     rollout: stack.services.filter(({ step }) => step).length,
-    changes: stack.pending?.steps.length,
+    changes: useChangeCount(stack),
     policy: stack.problems?.length,
   };
   const isViewer = useCluster().identity.role === "viewer";

@@ -60,7 +60,7 @@ export function TaskPage({ stack, name }: { stack: string; name: string }) {
   const query = useQuery("stack", { stack });
   const task = query.data?.services.flatMap(({ tasks = [] }) => tasks).find((t) => t.id === id);
   const joined = query.data?.services.find((service) => service.name === task?.service)?.joined ?? [];
-  const canExec = useCluster().identity.operations.includes("exec") && task?.report.phase === "running";
+  const canExec = useCluster().identity.operations.includes("exec");
   const hasRestarted = (task?.report.attempt ?? 1) > 1;
   const toggle = hasRestarted && (
     <button type="button" aria-pressed={!!previous} onClick={() => setPrevious(previous ? "" : "1")}>
@@ -82,7 +82,9 @@ export function TaskPage({ stack, name }: { stack: string; name: string }) {
             {!task && " · Logs of recent failures outlive their tasks."}
           </PageHeader>
           {task && <Details task={task} />}
-          {canExec && <Terminal task={id} containers={[task.service, ...joined]} />}
+          {canExec && (
+            <Terminal task={id} containers={task?.report.phase === "running" ? [task.service, ...joined] : []} />
+          )}
           <Logs
             source={{ stack, task: id, previous: !!previous, follow: !!task && !previous }}
             tasks={task ? [task] : []}
