@@ -124,6 +124,7 @@ func (r Reader) addConcerns(v *state.View, st *Status, isOneStack bool) {
 		Notices: notices, Network: status.NetworkNotices(v),
 	}), st.Stacks)
 	st.Verdicts = verdict.Verdicts(v, st.Stacks, st.Concerns)
+	verdict.AddDisplays(v, st.Stacks, st.Concerns)
 	if !isOneStack {
 		verdict.LowerPreviews(st.Concerns)
 	}

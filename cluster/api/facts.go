@@ -96,6 +96,7 @@ func (c calendar) stack(s status.StackStatus) status.StackStatus {
 	for i := range s.Sites {
 		site := &s.Sites[i]
 		site.Asked = c.wall(site.Asked)
+		site.Changed = c.wall(site.Changed)
 		site.FailingSince = c.wall(site.FailingSince)
 		site.Confirmed = c.wall(site.Confirmed)
 		site.Recovered = c.wall(site.Recovered)

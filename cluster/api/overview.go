@@ -81,6 +81,7 @@ type StackSummary struct {
 	Node         string         `json:"node,omitempty"` // for which it is listed
 	Sync         status.Sync    `json:"sync"`
 	Health       status.Health  `json:"health"`
+	Display      state.Display  `json:"display"`
 	Outcome      state.Outcome  `json:"outcome"`
 	Reasons      []state.Reason `json:"reasons,omitempty"`
 	ReadyTasks   int            `json:"readyTasks"` // jobs are not counted
@@ -98,7 +99,7 @@ func overviewOf(_ context.Context, r Reader, _ struct{}) (Overview, error) {
 	for i, s := range status.Stacks {
 		row := StackSummary{
 			Name: s.Name, Source: s.Source, Sync: s.Sync, Health: s.Health, Outcome: s.Outcome, Reasons: s.Reasons,
-			Node: s.Node, Label: LabelOf(&s),
+			Node: s.Node, Label: LabelOf(&s), Display: s.Display,
 		}
 		for _, svc := range s.Services {
 			if !verdict.IsJob(&svc) {

@@ -59,7 +59,7 @@ type SiteInfo struct {
 // sitesOf lists each site once: a request to the task behind a proxy is left out.
 func sitesOf(_ context.Context, r Reader, _ struct{}) ([]SiteInfo, error) {
 	v := r.backend.View()
-	status, err := statusOf(v, r.caller, "")
+	status, err := r.Status("")
 	all := []SiteInfo{}
 	for _, stack := range status.Stacks {
 		for i, site := range stack.Sites {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -8,7 +9,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/api/report"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -101,18 +101,8 @@ func (c *cli) findUndoneFor(ctx context.Context, stack string, sites []state.Sit
 func (c *cli) siteTable(sites []state.Site) *table {
 	t := &table{columns: []string{"SITE", "SERVICE", "THROUGH", "ANSWER", "RESULT", "SAME SINCE"}}
 	for _, s := range sites {
-		result := word(string(s.Grade))
-		if s.Grade == state.SiteDoubted {
-			result = cell{"inconclusive", report.Warn}
-		}
-		if s.Grade == state.SiteWorking && s.CertificateWarning() != "" {
-			result = text("certificate " + string(s.Certificate.Status))
-		}
-		if s.NotWatched != "" {
-			result.text = strings.TrimPrefix(result.text+", not watched", dash("")+", ")
-		}
 		t.add(s.URL, text(s.URL), text(state.ServiceKey(s.Stack, s.Service)), text(s.Proxy), text(string(s.Answer)),
-			result, text(c.when(s.Asked)))
+			display(s.Display, string(s.Grade)), text(c.when(cmp.Or(s.Changed, s.Asked))))
 	}
 	return t
 }

@@ -24,11 +24,11 @@ func (c *cli) diffCmd() *cobra.Command {
 		Long: `Compare Git with what runs, field by field and file by file. This shows a version that was rolled
 back, is being rolled out or is held, a stopped service, what prune: false keeps, a network that
 keeps its old subnet, and drift: changes that were made on a node. To preview a revision before
-pushing it, use plan.
+pushing it, use plan. What a container writes outside its mounts is not compared.
 
 The tasks of a node that is lost, or silent for five seconds, are unchecked. So is a stack whose
-source cannot be fetched, and every stack on a node without a leader. In JSON, their drift has the
-kind "unchecked".
+source cannot be fetched, every stack on a node without a leader, and the mounted files of a stopped
+service. In JSON, their drift has the kind "unchecked".
 
 Exit codes: 0 no difference, 1 differences found, 2 none found but something is unchecked, or error.`,
 		Example:           "  gitopsctl diff shop",

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"path"
 	"slices"
 	"strings"
 	"time"
@@ -119,28 +118,11 @@ func serviceTable(services []status.ServiceStatus, long bool) *table {
 		if s.Schedule != nil { // it has none that is always there
 			tasks, updated = "", ""
 		}
-		health := word(string(s.Health))
-		if s.Asleep {
-			health = text("Asleep")
-		}
-		t.add(s.Stack+"/"+s.Name, text(name), health, text(tasks), text(updated), text(runningImage(s)), text(ports(s.Ports)), text(mode), text(string(s.Step)),
+		t.add(s.Stack+"/"+s.Name, text(name), display(s.Display, string(s.Health)), text(tasks), text(updated),
+			text(cmp.Or(s.DisplayImage, s.Image)), text(ports(s.Ports)), text(mode), text(string(s.Step)),
 			text(revision(s.Revision)), text(s.Reason.ID))
 	}
 	return t
-}
-
-// runningImage returns the image of a service, after the one that serves if no ready task has the new one.
-func runningImage(s status.ServiceStatus) string {
-	serving := ""
-	for _, t := range s.Tasks {
-		if t.Desired == state.DesiredRun && t.Report.Running() && t.Report.Ready() && serving != s.Image {
-			serving = t.Image
-		}
-	}
-	if serving == "" || serving == s.Image {
-		return s.Image
-	}
-	return serving + " (not " + path.Base(s.Image) + ")"
 }
 
 func ports(ps []manifest.Port) string {

@@ -39,6 +39,7 @@ type job struct {
 	Running  []string            `json:"running"`            // tasks
 	Waiting  []string            `json:"waiting,omitempty"`  // tasks that do not run yet, or not again yet
 	runs     []status.TaskStatus // those that are kept, oldest first
+	state    cell
 }
 
 // jobsOf are the jobs among services.
@@ -49,6 +50,7 @@ func jobsOf(services []status.ServiceStatus) []job {
 			continue
 		}
 		j := job{Service: s.Stack + "/" + s.Name, Schedule: s.Schedule, Next: s.Next, Running: []string{}}
+		j.state = display(s.Display, string(s.Health))
 		for _, t := range s.Tasks {
 			if t.Desired != state.DesiredStop {
 				j.runs = append(j.runs, t)
@@ -104,14 +106,11 @@ func (j *job) last(tasks int) {
 }
 
 func (c *cli) jobTable(jobs []job) *table {
-	t := &table{columns: []string{"JOB", "SCHEDULE", "LAST RUN", "TOOK", "OUTCOME", "NEXT RUN", "RUNNING"}, wide: []string{"RUN", "REASON"}}
+	t := &table{columns: []string{"JOB", "SCHEDULE", "LAST RUN", "TOOK", "OUTCOME", "NEXT RUN", "RUNNING", "STATE"}, wide: []string{"RUN", "REASON"}}
 	for _, j := range jobs {
-		when, next := "once", text("")
+		when := "once"
 		if s := j.Schedule; s != nil {
-			when, next = strings.TrimSpace(s.Cron+" "+s.TimeZone), text(c.ahead(j.Next))
-			if s.Suspend {
-				next = cell{"suspended", report.Warn}
-			}
+			when = strings.TrimSpace(s.Cron + " " + s.TimeZone)
 		}
 		began, took, outcome, run, why := "", "", text(""), "", ""
 		if j.Last != nil {
@@ -125,7 +124,8 @@ func (c *cli) jobTable(jobs []job) *table {
 		if n := len(j.Waiting); n > 0 {
 			running = append(running, fmt.Sprintf("%d waiting", n))
 		}
-		t.add(j.Service, text(j.Service), text(when), text(began), text(took), outcome, next, text(strings.Join(running, ", ")), text(run), text(why))
+		t.add(j.Service, text(j.Service), text(when), text(began), text(took), outcome, text(c.ahead(j.Next)),
+			text(strings.Join(running, ", ")), j.state, text(run), text(why))
 	}
 	return t
 }

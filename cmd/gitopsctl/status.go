@@ -26,9 +26,9 @@ func (c *cli) statusCmd() *cobra.Command {
 		Long: `Show all stacks, or one stack with its services and tasks. Concerns come first, one for each cause:
 CRITICAL, ERROR, then WARNING. Notes follow the tables. Messages wrap at 100 columns, or at COLUMNS.
 
-SYNC compares the stack with Git. HEALTH describes its tasks. OUTCOME is the result of its last
-rollout. After a rollback, REVISION shows the running revision, followed by the failed one. After
-a partial one, it shows that of each changed service.
+SYNC compares the stack with Git. HEALTH says how it runs, and whether it is stopped, suspended or
+pinned. OUTCOME is the result of its last rollout. After a rollback, REVISION shows the running
+revision, followed by the failed one. After a partial one, it shows that of each changed service.
 
 Exit codes: 0 no problem, or only lesser warnings such as a failed backup; 1 something is down or
 unknown (the quorum, a node, a service or a route), a stack is Blocked, Failed or Stalled, (without
@@ -285,7 +285,7 @@ func stackTableWith(c *cli, stacks []status.StackStatus, hasNodes bool) *table {
 			reason = s.Reasons[0].ID
 		}
 		cells := []cell{
-			text(s.Name), word(string(s.Sync)), word(string(s.Health)), outcomeCell(&s),
+			text(s.Name), word(string(s.Sync)), display(s.Display, string(s.Health)), outcomeCell(&s),
 			text(fmt.Sprintf("%d/%d", ready, desired)), text(runs(&s)), text(c.when(since)), text(s.Source), text(reason),
 		}
 		if hasNodes {
@@ -307,11 +307,7 @@ func (c *cli) writeStack(s status.StackStatus, concerns []api.Concern) {
 		field("Node", text(s.Node))
 	}
 	field("Sync", word(string(s.Sync)))
-	health := word(string(s.Health))
-	if s.Suspended && s.Health != status.Suspended {
-		health.text += " (suspended: new commits are not deployed)"
-	}
-	field("Health", health)
+	field("Health", display(s.Display, string(s.Health)))
 	out := outcomeCell(&s)
 	if s.Outcome.Kind == "" && s.Outcome.Revision.Commit != "" {
 		out.text = cmp.Or(api.LabelOf(&s), activity(s.Outcome))

@@ -11,6 +11,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/api/report"
 	"github.com/gitopsd/gitopsd/cmd/internal/output"
+	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
 // cell is a field of a table.
@@ -21,6 +22,18 @@ type cell struct {
 
 // word is a cell with a status word, in its colour.
 func word(s string) cell { return cell{dash(s), styleOf(s)} }
+
+var styleOfTone = map[state.Tone]report.Style{
+	state.ToneGood: report.Good, state.ToneBusy: report.Warn, state.ToneWarn: report.Warn, state.ToneBad: report.Bad,
+}
+
+// display is a cell with a state as the daemon words it. One of 0.11.0 sends only the fallback.
+func display(d state.Display, fallback string) cell {
+	if d.Text == "" {
+		return word(fallback)
+	}
+	return cell{d.Text, styleOfTone[d.Tone]}
+}
 
 // text is a cell as it is.
 func text(s string) cell { return cell{text: dash(s)} }

@@ -51,7 +51,11 @@ func (r *round) record(id string, t *discovery.Target) {
 		s.Attempts = cmp.Or(w.attempts, s.Attempts)
 	}
 	if *s != before || !s.Asked.After(r.askAfter(s)) { // the same answer again is no news
+		s.Changed = cmp.Or(s.Changed, s.Asked)
 		s.Asked = w.sent
+		if s.Answer != before.Answer {
+			s.Changed = w.sent
+		}
 	}
 }
 

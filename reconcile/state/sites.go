@@ -81,6 +81,10 @@ type Site struct {
 	IsProxyHung bool `json:"proxyHung,omitempty" since:"13"`
 	// NotWatched says why a failure between deployments may go unnoticed. Only a status has it; it is never stored.
 	NotWatched string `json:"notWatched,omitempty" since:"13"`
+	// Display is its state for people. Only a status has it.
+	Display Display `json:"display,omitzero" since:"15"`
+	// Changed is when it first gave Answer. Without it, Asked is the best estimate.
+	Changed time.Time `json:"changed,omitzero" since:"15"`
 }
 
 // SiteCertificate describes the last certificate of a site. It is zero for a site without TLS.

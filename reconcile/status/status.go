@@ -70,6 +70,8 @@ type StackStatus struct {
 	Health   Health            `json:"health"`
 	Ready    bool              `json:"ready"` // Synced and Healthy
 	Outcome  state.Outcome     `json:"outcome"`
+	// Display is its state for people. Only responses of the API have it.
+	Display state.Display `json:"display,omitzero"`
 	// Reasons lists problems and notices, most important first. `gitopsctl explain` describes each
 	// ID.
 	Reasons   []state.Reason     `json:"reasons,omitempty"`
@@ -139,6 +141,10 @@ type ServiceStatus struct {
 	Revision  manifest.Revision `json:"revision"`
 	Bad       manifest.Revision `json:"bad,omitzero"` // the revision that was rolled back
 	Reason    state.Reason      `json:"reason,omitzero"`
+	// Display is its state for people, and DisplayImage replaces Image while tasks serve with another one. Only
+	// responses of the API have them.
+	Display      state.Display `json:"display,omitzero"`
+	DisplayImage string        `json:"displayImage,omitempty"`
 	// NotStarted is set if the stack's rollout stalled before it reached the service.
 	NotStarted bool `json:"notStarted,omitempty"`
 	// NeedsDecision is set if the rollout can neither continue nor roll back by itself. Reason has the options.
@@ -330,6 +336,10 @@ func (st *StackStatus) addReasons(v *state.View, s *state.Stack, rel *state.Rele
 		isStated := func(r state.Reason) bool { return r.ID == svc.Reason.ID && r.Repeats(svc.Reason) }
 		switch {
 		case svc.Reason.ID == "" || slices.ContainsFunc(st.Reasons, isStated):
+		case svc.Reason.ID == catalog.ServiceStopped:
+			if names := st.stoppedWith(svc.Reason); names[0] == svc.Name {
+				unwell = append(unwell, svc.Reason.Restate("%s: %s", state.ListSome(names), svc.Reason.Message))
+			}
 		case svc.Health == Healthy:
 			others = append(others, svc.Reason.Restate("%s: %s", svc.Name, svc.Reason.Message))
 		default:
@@ -341,6 +351,16 @@ func (st *StackStatus) addReasons(v *state.View, s *state.Stack, rel *state.Rele
 		end--
 	}
 	st.Reasons = slices.Concat(st.Reasons[:end], unwell, others, st.Reasons[end:])
+}
+
+// stoppedWith names the services that one command has stopped.
+func (st *StackStatus) stoppedWith(why state.Reason) (names []string) {
+	for i := range st.Services {
+		if svc := &st.Services[i]; svc.Reason.Message == why.Message {
+			names = append(names, svc.Name)
+		}
+	}
+	return names
 }
 
 // absentNode returns [StackStatus.AbsentNode].

@@ -92,6 +92,8 @@ func DataStatuses(v *state.View, now plan.Now, items []DataItem, measured map[st
 			row.State, row.Detail = api.DataExcluded, size.NoData
 		case item.Part.Policy.Repository == "":
 			row.State, row.Detail = c.explainUncovered(item)
+			earlier, _ := sizes.Get(v, Key(vol)) // from when a policy covered it
+			row.LastBackup = earlier.Value.Saved.LastGood
 		default:
 			row.LeftOut = slices.Concat(item.Part.LeftOut[vol.Name], size.Mounts, size.Repositories)
 			c.describeBackup(&row, now, item, size)

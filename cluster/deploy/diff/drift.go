@@ -5,11 +5,13 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/cluster/control/peer"
+	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -41,7 +43,23 @@ func (c Drifts) Drift(ctx context.Context, stack string) ([]api.TaskDrift, error
 		}
 		found = append(found, a.Value...)
 	}
-	return found, ctx.Err()
+	return append(found, uncheckedMounts(v, stack)...), ctx.Err()
+}
+
+// uncheckedMounts returns an entry for each stopped service with files from Git, which only a running task compares.
+func uncheckedMounts(v *state.View, stack string) (out []api.TaskDrift) {
+	isFromGit := func(m manifest.Mount) bool { return m.Kind == manifest.MountContent }
+	mountsFiles := func(c manifest.Container) bool { return slices.ContainsFunc(c.Mounts, isFromGit) }
+	for key, e := range v.Services.All() {
+		own, service, _ := strings.Cut(key, "/")
+		spec := v.ServiceSpec(e.Value.Target)
+		isStopped := (stack == "" || own == stack) && !spec.Job() && deployment.IsStopped(v, own, service)
+		if isStopped && slices.ContainsFunc(spec.Containers, mountsFiles) {
+			drift := state.Drift{Kind: api.DriftUnchecked, Have: "mounted files are not compared while a service is stopped"}
+			out = append(out, api.TaskDrift{Task: key, Stack: own, Service: service, Drift: []state.Drift{drift}})
+		}
+	}
+	return out
 }
 
 // queryDrift returns the drift on one node.

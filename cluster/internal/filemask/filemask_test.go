@@ -9,6 +9,7 @@ func TestSettingsStayVisible(t *testing.T) {
 	for _, text := range []string{
 		"location / { proxy_pass http://app:8000; }",
 		"proxy_pass http://app:9000",
+		`environment: {PASSWORD: "${DB_PASSWORD}", MODE: fast}`,
 		"proxy_pass $backend; # moved",
 		"fastcgi_pass php:9000",
 		"ProxyPass / http://app:8000/\nProxyPassReverse / http://app:8000/",
@@ -36,6 +37,7 @@ func TestSecretsAreHidden(t *testing.T) {
 		"location / { proxy_pass http://app; proxy_set_header X-Api-Key canary; }",
 		"AUTHENTIK_SECRET_KEY: canary", "encryptionKey: canary", "passWord: canary",
 		"password: no canary", "password: /canary", "password: '' # was canary",
+		`{PASSWORD: "${DB_PASSWORD}", TOKEN: canary}`, `{PASSWORD: "${DB_PASSWORD:-canary}"}`,
 		"tokens:\n- canary\n- canary",
 		"- name: DB_PASSWORD\n  value: canary",
 		"- name: DB_PASSWORD # of the shop\n  value: |\n    canary",

@@ -22,6 +22,8 @@ var (
 	upstream = regexp.MustCompile(`^\s+("?(\w+://|unix:|/\S*\s)|[\w.-]+:\d+\b|[^\s=:;]+\s*;)`)
 	// emptyValue matches a switch or an empty value that ends the line.
 	emptyValue = regexp.MustCompile(`(?i)^(["']?(true|false|on|off|yes|no|null)["']?|""|''|\[\]|\{\})[;,]?\s*$`)
+	// quotedVariable matches a quoted variable, as the whole value of a field in a mapping on one line.
+	quotedVariable = regexp.MustCompile(`^"\$\{[A-Z_][A-Z0-9_]*\}"\s*[,}]`)
 	// keyFile matches the path of a key or of a mounted secret.
 	keyFile      = regexp.MustCompile(`^["']?([\w./$-]+\.(pem|key|crt)|/run/secrets/[\w.-]+)["']?(;|,?\s*$)`)
 	locationName = regexp.MustCompile(`_(file|path|dir)$`)
@@ -55,5 +57,5 @@ func isHarmless(before, name, separator, value string) bool {
 	case locationName.MatchString(name) && filePath.MatchString(value):
 		return true
 	}
-	return emptyValue.MatchString(value) || keyFile.MatchString(value)
+	return emptyValue.MatchString(value) || quotedVariable.MatchString(value) || keyFile.MatchString(value)
 }
