@@ -135,7 +135,7 @@ func displayImage(svc *status.ServiceStatus) string {
 	return strings.Join(others, ", ") + " (not " + wanted + ")"
 }
 
-// addSiteDisplay also drops an answer from before the site's service stopped or failed.
+// addSiteDisplay also drops a good answer from before the site's service stopped or failed.
 func addSiteDisplay(s *status.StackStatus, site *state.Site) {
 	svc := findService(s, site.Service)
 	hasNoTask := svc.Name != "" && svc.Ready == 0
@@ -145,10 +145,10 @@ func addSiteDisplay(s *status.StackStatus, site *state.Site) {
 		text, tone, answer = strings.ToLower(svc.Display.Text), state.ToneNeutral, state.AnswerIdle
 	case site.Proxy != "" && site.Proxy == s.StoppedProxy:
 		text, tone = "proxy stopped", state.ToneWarn
-	case site.Grade == state.SiteFailing:
-		text, tone = "failing", state.ToneBad
 	case hasNoTask && isUnhealthy(svc):
 		text, tone, answer = "down", state.ToneBad, state.AnswerNoTask
+	case site.Grade == state.SiteFailing:
+		text, tone = "failing", state.ToneBad
 	case site.Grade == state.SiteDoubted:
 		text, tone = "inconclusive", state.ToneWarn
 	case site.HasCertificateError():
@@ -163,7 +163,7 @@ func addSiteDisplay(s *status.StackStatus, site *state.Site) {
 		text, tone = "working, not watched", state.ToneNeutral
 	}
 	site.Display = state.Display{Text: text, Tone: tone}
-	if answer != site.Answer {
+	if answer != site.Answer && site.Grade != state.SiteFailing {
 		site.Answer, site.Grade, site.Asked, site.Changed = answer, "", time.Time{}, time.Time{}
 	}
 }

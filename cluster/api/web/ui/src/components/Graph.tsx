@@ -84,7 +84,7 @@ function layOut(stack: Stack, routes: Route[]) {
   let rows = 0;
   for (const service of stack.services) {
     const entries = entryBoxes(service, routes, stack);
-    const size = service.schedule?.cron ?? `${service.ready} of ${service.desired} ready`;
+    const size = service.schedule ? "scheduled job" : `${service.ready} of ${service.desired} ready`;
     const detail = `${service.display.text} · ${size}`;
     const link = href("services", stack.name, service.name);
     const tone = service.display.tone;

@@ -73,6 +73,8 @@ export function Logs({ source: whole, services = [], tasks }: LogsProps) {
   const size = Number(tail) || defaultTail;
   const [log, reconnect] = useLog(source, size);
   const cut = useMemo(() => findCut(log.lines, size) ?? (log.isCut ? log.lines[0]?.time : undefined), [log, size]);
+  // A burst of lines with the same time can fill the whole tail.
+  const loadEarlier = () => (cut === until ? setTail(String(10 * size)) : setUntil(cut ?? ""));
   const pattern = useMemo(() => searchPattern(search), [search]);
   const lines = useMemo(
     () => (pattern ? log.lines.filter(({ text }) => pattern.test(text)) : log.lines),
@@ -147,7 +149,7 @@ export function Logs({ source: whole, services = [], tasks }: LogsProps) {
         <p class="banner warn">The output of the tasks on {node} is missing, because that node is unreachable.</p>
       ))}
       {cut && (
-        <button type="button" class="more" onClick={() => setUntil(cut)}>
+        <button type="button" class="more" onClick={loadEarlier}>
           Load the lines before {formatDateTime(cut)}
         </button>
       )}

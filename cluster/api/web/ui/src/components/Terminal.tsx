@@ -1,4 +1,4 @@
-import { useEffect, useRef, useState } from "preact/hooks";
+import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { session } from "../api/client";
 import type { TerminalOptions } from "../terminal";
 import { Card } from "./layout";
@@ -27,7 +27,7 @@ export function Terminal({ task, containers }: { task: string; containers: strin
   const [request, setRequest] = useState<TerminalOptions["request"]>();
   const [isConnected, setConnected] = useState(false);
   const [ending, setEnding] = useState("");
-  useEffect(() => {
+  useLayoutEffect(() => {
     const parent = screen.current;
     if (!request || !parent) return;
     let isWanted = true;
