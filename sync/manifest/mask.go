@@ -33,7 +33,7 @@ func (c Change) Mask() Change {
 func maskJSON(path, text string) string {
 	isComposite := strings.HasPrefix(text, "{") || strings.HasPrefix(text, "[")
 	if !isComposite || !json.Valid([]byte(text)) {
-		return MaskText(text)
+		return maskSetting(text, strings.FieldsFunc(path, func(r rune) bool { return r == '.' || r == '[' })...)
 	}
 	field := strings.ToLower(path[strings.LastIndex(path, ".")+1:])
 	return string(Canonical(maskField("", field, decodeJSON([]byte(text)))))
@@ -68,9 +68,35 @@ func maskField(owner, field string, v any) any {
 		if slices.Contains(userNamed, owner) && Sensitive("env."+field) {
 			return stars
 		}
-		return MaskText(v)
+		return maskSetting(v, owner, field)
 	}
 	return v
+}
+
+var (
+	urlPath = regexp.MustCompile(`(://[^/?#\s"]+)([/?][^\s"]*)`)
+	urlWord = regexp.MustCompile(`[\w-]{16,}`)
+	// randomWord matches a word that changes between digits and letters, or between cases, as only a generated one does.
+	randomWord = regexp.MustCompile(`(\d[a-zA-Z].*){2}|([a-z][A-Z].*){3}`)
+)
+
+// maskSetting is [MaskText] for a value below some fields. In a variable, label or command, it also hides the keys that
+// have no name, in the path or query of a URL. Elsewhere, such a word is a commit or a checksum.
+func maskSetting(text string, fields ...string) string {
+	text = MaskText(text)
+	isFreeText := func(field string) bool { return slices.Contains(freeText, field) || slices.Contains(userNamed, field) }
+	if !strings.Contains(text, "://") || !slices.ContainsFunc(fields, isFreeText) {
+		return text
+	}
+	return urlPath.ReplaceAllStringFunc(text, func(url string) string {
+		part := urlPath.FindStringSubmatch(url)
+		return part[1] + urlWord.ReplaceAllStringFunc(part[2], func(word string) string {
+			if randomWord.MatchString(word) {
+				return stars
+			}
+			return word
+		})
+	})
 }
 
 func (c Change) hide() Change {

@@ -38,6 +38,31 @@ func TestMaskTextInURLsAndOptions(t *testing.T) {
 	}
 }
 
+func TestKeyWithoutANameInAURLIsMasked(t *testing.T) {
+	for url, want := range map[string]string{
+		"https://ping.example.com/5f1c0a9e-7b3d-4c21-9e6a-0d8f2b4c6a1e/fail": "https://ping.example.com/***/fail",
+		"http://kuma:3001/api/push/aBcDeFgHiJkLmNoP?status=up":               "http://kuma:3001/api/push/***?status=up",
+		"http://tv:8989/feed?k=0123abcd4567ef890123abcd4567ef89":             "http://tv:8989/feed?k=***",
+		"https://a1b2c3d4e5f6a7b8c9.example.com/release-notes-2026-01-15":    "https://a1b2c3d4e5f6a7b8c9.example.com/release-notes-2026-01-15",
+	} {
+		for path, format := range map[string]string{
+			"containers[web].labels.monitor.url": `"URL"`,
+			"containers[web].env.PING":           `"URL"`,
+			"containers[web].command":            `["curl","URL"]`,
+			"labels":                             `{"monitor.url":"URL"}`,
+			"containers[web]":                    `{"labels":{"monitor.url":"URL"}}`,
+		} {
+			got := manifest.Change{Path: path, New: strings.Replace(format, "URL", url, 1)}.Mask()
+			if got.New != strings.Replace(format, "URL", want, 1) {
+				t.Errorf("%s: got %s, want %s", path, got.New, want)
+			}
+		}
+		if c := (manifest.Change{Path: "containers[web].artifacts[0].url", New: url}); c.Mask().New != url {
+			t.Errorf("the address of a download is masked: %s", c.Mask().New)
+		}
+	}
+}
+
 func TestValueThatIsSealedOnOneSideIsMasked(t *testing.T) {
 	sealed, plain := `"`+manifest.Placeholder("app.env", "STRIPE")+`"`, `"value"`
 	for _, c := range []manifest.Change{{Old: sealed, New: plain}, {Old: plain, New: sealed}} {
