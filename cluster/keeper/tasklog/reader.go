@@ -222,7 +222,7 @@ func (r *reader) skipToTail(list []segment) ([]segment, error) {
 		if err != nil {
 			return nil, fmt.Errorf("read a log segment: %w", err)
 		}
-		if left == 0 {
+		if left < 0 {
 			r.skip = at
 			return list[i:], nil
 		}
@@ -234,7 +234,8 @@ func (r *reader) skipToTail(list []segment) ([]segment, error) {
 // pieceLength is the length of each record that a line continues after. A record that ends a line is shorter.
 const pieceLength = int64(len(timeLayout) + len(" stdout P \n") + MaxText)
 
-// lastLines finds where the last n whole lines of f begin. left is how many fewer lines the file has.
+// lastLines finds where the last n whole lines of f begin, and then left is negative. Otherwise left is how many fewer
+// lines the file has. Even if that is 0, its first line may begin in an earlier file.
 func lastLines(f *os.File, n int) (at int64, left int, err error) {
 	end, err := f.Seek(0, io.SeekEnd)
 	if err != nil {
@@ -259,15 +260,13 @@ func lastLines(f *os.File, n int) (at int64, left int, err error) {
 				break
 			}
 			if count(end + int64(i) + 1) {
-				return at, 0, nil
+				return at, n, nil
 			}
 			at = end + int64(i) + 1
 		}
 	}
-	if count(0) {
-		return at, 0, nil
-	}
-	return 0, n, nil
+	count(0)
+	return at, n, nil
 }
 
 // lineBuffer cuts a growing file into lines. At the end of the file it keeps an unfinished line until the rest is there.
@@ -313,27 +312,30 @@ func (b *lineBuffer) next(f *os.File) ([]byte, error) {
 	}
 }
 
-// tail remembers the last n entries.
+// tail remembers the entries of the last n lines.
 type tail struct {
-	n    int
-	last []Entry
-	next int
+	n     int
+	last  []Entry
+	lines int // how many of them end a line
 }
 
 func (t *tail) add(e Entry) error {
 	e.Text = bytes.Clone(e.Text)
-	if len(t.last) < t.n {
-		t.last = append(t.last, e)
-		return nil
+	t.last = append(t.last, e)
+	if !e.Partial {
+		t.lines++
 	}
-	t.last[t.next] = e
-	t.next = (t.next + 1) % t.n
+	for ; t.lines > t.n; t.last = t.last[1:] {
+		if !t.last[0].Partial {
+			t.lines--
+		}
+	}
 	return nil
 }
 
 func (t *tail) deliver(fn func(Entry) error) error {
-	for i := range t.last {
-		if err := fn(t.last[(t.next+i)%len(t.last)]); err != nil {
+	for _, e := range t.last {
+		if err := fn(e); err != nil {
 			return err
 		}
 	}
