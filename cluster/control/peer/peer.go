@@ -53,7 +53,18 @@ func (s Set) ForLeader(ctx context.Context, fresh api.Fresh) (*api.Client, error
 	return s.Leader(ctx, fresh).Client()
 }
 
-// ForTask returns a client for the node of a task, or nil if the request is served locally.
+// ForTask returns a client for the node of a task, or nil if the request is served locally. It is for sessions, which
+// cannot be repeated. So it first sends a request that can, and that discards the connections from before a reboot.
 func (s Set) ForTask(ctx context.Context, v *state.View, task string) (*api.Client, error) {
-	return s.NodeOf(ctx, v, task).Client()
+	target := s.NodeOf(ctx, v, task)
+	client, err := target.Client()
+	if client == nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, defaultTimeout)
+	defer cancel()
+	if _, err := client.Version(ctx); err != nil {
+		return nil, api.Conflictf("node %s does not respond, so nothing was started: %v", v.NodeName(target.node), err)
+	}
+	return client, nil
 }
