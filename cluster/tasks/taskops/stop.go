@@ -1,6 +1,7 @@
 package taskops
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"path"
@@ -14,6 +15,8 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/migration"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -106,21 +109,21 @@ func start(ctx context.Context, r feature.Request, _ struct{}) (api.Result, erro
 	}
 	mustSplitHold := exists && r.Service != "" && e.Value.Covers(r.Service) && converge.FindHost(v, r.Stack, r.Service) == nil
 	if len(changes) > 0 && !mustSplitHold {
-		return r.Commit(ctx, "started "+target, changes...)
+		return commitStart(ctx, r, changes...)
 	}
 	if host := converge.FindHost(v, r.Stack, r.Service); host != nil {
 		if exists && e.Value.Covers(host.Name) {
 			return api.Result{}, api.Conflictf("%s runs in the tasks of %s, which is stopped; run `gitopsctl start %s/%s`",
 				target, host.Name, r.Stack, host.Name)
 		}
-		return api.Result{Index: v.Index, Message: target + " is not stopped"}, nil
+		return commitStart(ctx, r)
 	}
 	services, err := servicesOf(v, r.Operation)
 	if err != nil {
 		return api.Result{}, err
 	}
 	if !exists || !e.Value.Covers(r.Service) {
-		return api.Result{Index: v.Index, Message: target + " is not stopped"}, nil
+		return commitStart(ctx, r)
 	}
 	rest := state.Hold{Reason: e.Value.Reason, Purpose: e.Value.Purpose}
 	for _, service := range services {
@@ -129,9 +132,46 @@ func start(ctx context.Context, r feature.Request, _ struct{}) (api.Result, erro
 		}
 	}
 	if len(rest.Targets) == 0 {
-		return r.Commit(ctx, "started "+target, append(changes, state.Holds.Delete(name, e.Version))...)
+		return commitStart(ctx, r, append(changes, state.Holds.Delete(name, e.Version))...)
 	}
-	return r.Commit(ctx, "started "+target, append(changes, state.Holds.Put(name, e.Version, rest))...)
+	return commitStart(ctx, r, append(changes, state.Holds.Put(name, e.Version, rest))...)
+}
+
+// commitStart commits the changes of a start, if it has any, and reports what keeps its target stopped nevertheless.
+func commitStart(ctx context.Context, r feature.Request, changes ...state.Change) (api.Result, error) {
+	v, target := r.Leader.View(), path.Join(r.Stack, r.Service)
+	after, err := control.ViewWith(v, changes)
+	if err != nil {
+		return api.Result{}, err
+	}
+	held := describeHeld(after, r.Stack, r.Service)
+	switch {
+	case len(changes) == 0:
+		return api.Result{Index: v.Index, Message: cmp.Or(held, target+" is not stopped")}, nil
+	case held != "":
+		return r.Commit(ctx, "ended the stop of "+target+", but "+held, changes...)
+	}
+	return r.Commit(ctx, "started "+target, changes...)
+}
+
+// describeHeld names what keeps a service stopped, or any service of the stack if service is empty. Otherwise it returns "".
+func describeHeld(v *state.View, stack, service string) string {
+	if host := converge.FindHost(v, stack, service); host != nil {
+		service = host.Name
+	}
+	for key := range v.Services.Below(stack + "/") {
+		name := path.Base(key)
+		if service != "" && service != name {
+			continue
+		}
+		if holds := deployment.HoldsOn(v, stack, name); len(holds) > 0 {
+			return key + " is still held: " + holds[0].Reason.Message
+		}
+		if job := migration.UndoneJobOf(v, stack, name); job != "" {
+			return key + " waits until the job " + job + " has run on the restored data"
+		}
+	}
+	return ""
 }
 
 // endLocalStops returns the changes that have nodes remove their own stops of a service, or of all if service is empty.

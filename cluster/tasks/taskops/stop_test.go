@@ -82,6 +82,28 @@ func TestStartRefusesWhileAVolumeOperationIsUnreadable(t *testing.T) {
 	}
 }
 
+func TestStartSaysWhatStillHoldsAService(t *testing.T) {
+	leader := testLeader{state: state.New()}
+	commit := func(_ context.Context, message string, changes ...state.Change) (api.Result, error) {
+		_, err := leader.state.Try(time.Time{}, []state.Item{changes})
+		return api.Result{Message: message}, err
+	}
+	restore := state.Hold{Reason: state.Reason{Message: "stopped for a restore"}, Targets: []state.HoldTarget{{Service: "db"}}}
+	commit(t.Context(), "", state.Set("shop", state.Stack{Name: "shop"}), state.Set("shop/web", state.Service{}),
+		state.Set("shop/db", state.Service{}), state.Holds.Set(HoldName("shop"), state.Hold{}), state.Holds.Set("shop/restore", restore))
+	for _, step := range [][2]string{
+		{"web", "started shop/web"},
+		{"web", "shop/web is not stopped"},
+		{"", "ended the stop of shop, but shop/db is still held: stopped for a restore"},
+		{"db", "shop/db is still held: stopped for a restore"},
+	} {
+		request := feature.Request{Operation: api.Operation{Stack: "shop", Service: step[0]}, Leader: leader, Write: writeWith(commit)}
+		if res, err := start(t.Context(), request, struct{}{}); err != nil || res.Message != step[1] {
+			t.Errorf("start %q: got %q, %v; want %q", step[0], res.Message, err, step[1])
+		}
+	}
+}
+
 func writeWith(
 	commit func(context.Context, string, ...state.Change) (api.Result, error),
 ) func(context.Context, feature.Write) (api.Result, error) {
