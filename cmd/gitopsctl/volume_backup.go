@@ -151,6 +151,8 @@ func (c *cli) findSnapshots(ctx context.Context, target, repository string) ([]a
 
 // snapshotChoice is the input and result of chooseSnapshots.
 type snapshotChoice struct {
+	isForPath bool // only one file or directory is restored
+
 	from, repository string // overrides that need an admin
 	nodeLost         bool   // select only the volumes of lost nodes
 	node             string // if set, only those of this lost node
@@ -219,9 +221,14 @@ func (c *cli) chooseSnapshots(ctx context.Context, args []string, choice *snapsh
 	all = slices.DeleteFunc(all, func(s api.Snapshot) bool { return !strings.HasPrefix(s.ID, id) })
 	for _, b := range backups {
 		for _, vol := range choice.addNewest(all, b, id != "" && len(backups) == 1) {
-			if vol.Kind.IsWorkCopy() || b.Default { // it may be newer than the last backup, or too large
+			mayLack := vol.Kind.IsWorkCopy() || b.Default // it may be newer than the last backup, or too large
+			switch {
+			case mayLack && choice.isForPath:
+			case mayLack && id != "":
+				c.note("WARNING: left out, because snapshot %.8s does not have it: %s", id, vol.Name)
+			case mayLack:
 				c.note("WARNING: left out, because it has no snapshot: %s", vol.Name)
-			} else if id == "" {
+			case id == "":
 				return fmt.Errorf("volume %s has no snapshot: select the volumes or the snapshot to use", vol.Name)
 			}
 		}
@@ -373,7 +380,7 @@ func (c *cli) writeBackups(ctx context.Context, stack string) {
 		return
 	}
 	t := table{
-		columns: []string{"BACKUP", "REPLICA", "REPOSITORY", "LAST SUCCESS", "SIZE", "NEXT", "REHEARSED", "STATE"},
+		columns: []string{"BACKUP", "REPLICA", "REPOSITORY", "LAST SUCCESS", "SIZE", "NEXT", "RESTORE TESTED", "STATE"},
 	}
 	for _, b := range all {
 		result := cell{"ok", report.Good}

@@ -150,6 +150,8 @@ func (c *cli) runCheckedOperation(
 	for _, op := range done {
 		if op.Error == "" {
 			fmt.Fprintln(c.out, report.CleanLine(describeVolumeEnd(op, result)))
+		} else if op.OldData {
+			fmt.Fprintln(c.out, report.CleanLine(describeVolumeEnd(op, "has put the data in place")))
 		}
 	}
 	return err

@@ -26,6 +26,7 @@ func (c *cli) volumeRestoreCmd() *cobra.Command {
 the volumes, put the data in place, and start the services. In a host path, only the files that differ
 change. The old data is kept for seven days; see volume copies. A dump of a host path is loaded over
 the current data instead. Afterward, the command requests the stack's sites, and says if one fails.
+It fails if a job does that has to run again on the restored data.
 
 With --path, or a path inside a host path as TARGET, bring back only that file or directory. It is
 written beside the live one as NAME.restored-TIME, and no service stops.
@@ -69,6 +70,7 @@ has files there keeps them. If they look stale or incomplete, choose --keep or -
 				only = args[0]
 				args[0] = around
 			}
+			choice.isForPath = only != ""
 			if err := c.chooseSnapshots(cmd.Context(), args, &choice); err != nil {
 				return err
 			}

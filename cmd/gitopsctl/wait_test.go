@@ -54,6 +54,18 @@ func TestFailoverSurvivesDaemonRestart(t *testing.T) {
 	}
 }
 
+func TestRestoreWithAFailedJobFailsAndNamesTheOldData(t *testing.T) {
+	id := api.VolumeOperationID("request")
+	c, _ := restartingDaemon(t, "GET /v1/volumes/operations", `[{"id": "`+id+`", "stack": "shop", "summary": "restore of shop",
+		"finished": true, "error": "the job shop/migrate fails", "oldData": true, "setAside": true}]`)
+	var out strings.Builder
+	c.out, c.request = &out, "request"
+	err := c.runVolumeOperation(t.Context(), api.RestoreVolumes.With(api.Operation{Stack: "shop"}, api.SnapshotSelection{}))
+	if err == nil || strings.Contains(out.String(), "succeeded") || !strings.Contains(out.String(), "volume recover "+id) {
+		t.Errorf("got %v and %q", err, &out)
+	}
+}
+
 func TestVolumeRemovalSurvivesDaemonRestart(t *testing.T) {
 	c, _ := restartingDaemon(t, "GET /v1/volumes", `[]`)
 	if err := c.untilRemoved(t.Context(), api.VolumeInfo{Key: "shop/data"}); err != nil {

@@ -258,6 +258,9 @@ func checkStop(v *state.View, op *Operation, now plan.Now) string {
 	}
 	var changes state.Item
 	if op.Kind == Move {
+		if why := checkDestination(v, op); why != "" { // otherwise the cause would speak as if the data had moved
+			return why
+		}
 		changes = reassignVolumes(v, op)
 	}
 	if len(tasks) == 0 || op.Rollback != nil || op.Undoes != "" { // other specs will start
@@ -287,6 +290,8 @@ func lacksHostPath(v *state.View, service string) bool {
 	}
 	return false
 }
+
+const unreadyEnding = " is not ready; see `gitopsctl status`"
 
 // unreadyServices returns the stopped services that have not come back.
 func unreadyServices(v *state.View, op *Operation) (starting, failed []string) {

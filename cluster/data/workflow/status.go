@@ -19,12 +19,13 @@ import (
 func (op *Operation) Status(v *state.View) api.VolumeOperation {
 	st := api.VolumeOperation{
 		ID: op.ID, Kind: string(op.Kind), Trigger: op.Trigger, Stack: op.Stack, Summary: op.Summary(v),
-		Phase: string(op.Phase), Finished: op.isFinished(v), Error: op.Error, Warning: op.Warning,
+		Phase: string(op.Phase), Finished: op.isFinished(v),
 		Started: op.Started, Downtime: manifest.Duration(op.Downtime), OldData: op.OldData,
 	}
 	if op.Extract != "" {
 		st.Kind = string(Restore)
 	}
+	st.Warning, st.Error = op.currentProblems(v)
 	st.HostFiles = op.hostFiles()
 	awaitsNode := op.Kind == Restore && op.Phase == Cleaning // it lists the copy when it is back
 	st.SetAside = op.OldData && len(op.Lost) == 0 && (awaitsNode || slices.ContainsFunc(state.CopiesOf(v, op.Stack), op.hasSetAside))
@@ -56,6 +57,24 @@ func (op *Operation) Status(v *state.View) api.VolumeOperation {
 		}
 	}
 	return st
+}
+
+// currentProblems returns the warning and the error of an operation. A service that was not ready at its end counts only
+// until it is, and fails a restore if it is a job that had to run again.
+func (op *Operation) currentProblems(v *state.View) (warning, failure string) {
+	key, wasUnready := strings.CutSuffix(op.Warning, unreadyEnding)
+	if !wasUnready {
+		return op.Warning, op.Error
+	}
+	starting, failed := unreadyServices(v, op)
+	svc, _ := v.Services.Get(key)
+	switch hasFailed := slices.Contains(failed, key); {
+	case hasFailed && svc.Value.IsUndone && op.Kind == Restore && op.Error == "":
+		return "", "the job " + key + " fails on the restored data, so what awaits it stays stopped; see `gitopsctl job logs " + key + "`"
+	case hasFailed || slices.Contains(starting, key):
+		return op.Warning, op.Error
+	}
+	return "", op.Error
 }
 
 // Backups returns the backup status of a stack.

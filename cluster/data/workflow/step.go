@@ -276,7 +276,7 @@ func (p *planner) completePhase(op *Operation) (item state.Item, failure string)
 	case Starting:
 		op.Downtime = measureDowntime(p.v, op)
 		if starting, failed := unreadyServices(p.v, op); len(starting)+len(failed) > 0 {
-			op.Warning = append(failed, starting...)[0] + " is not ready; see `gitopsctl status`"
+			op.Warning = append(failed, starting...)[0] + unreadyEnding
 		}
 	case Retiring:
 		op.noteRetired(p.v, warning)

@@ -187,6 +187,38 @@ func TestRestoreRepeatsTheJobsThatRanSince(t *testing.T) {
 	w.slowJobs = false
 	w.run(time.Minute)
 	w.expectText(string(w.shopStatus().Health), "Healthy")
+
+	w.crashingImage, w.slowJobs = "job:2", true
+	restore(w, before)
+	w.run(time.Hour)
+	op := w.last()
+	w.expectText(op.Status(w.view()).Error, "the job shop/migrate fails on the restored data")
+}
+
+func TestOperationForgetsThatAServiceWasNotReady(t *testing.T) {
+	w := newWorld(t, manifest.Backup{}, "shop\n  db postgres:15 volume=rows")
+	w.crashingImage = "postgres:15"
+	w.start(Operation{Kind: Restore, Trigger: Manual})
+	w.run(time.Hour)
+	op := w.last()
+	w.expectText(op.Warning, "shop/db is not ready")
+	w.crashingImage = ""
+	w.run(time.Hour)
+	if got := op.Status(w.view()); got.Warning+got.Error != "" {
+		t.Errorf("got %+v", got)
+	}
+}
+
+func TestMoveToANodeThatIsDrainedMeanwhileBlamesThatNode(t *testing.T) {
+	w := newWorld(t, manifest.Backup{}, "shop\n  db postgres:15 volume=rows")
+	op, err := PlanMove(w.view(), w.now, "n1/volume/shop_rows", "n2")
+	w.must(err)
+	w.hangs = Preparing
+	w.start(op)
+	w.setNode(2, state.Drained)
+	w.hangs = ""
+	w.run(time.Minute)
+	w.expectText(w.last().Error, "is unreachable or accepts no tasks")
 }
 
 func TestCopyAfterAnotherClientHasStartedIsNotTheOldVersions(t *testing.T) {

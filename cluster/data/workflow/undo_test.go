@@ -143,10 +143,10 @@ func TestUndoNotes(t *testing.T) {
 	obstacles := map[string]string{ObstacleOfOwnData + "n1/bind/srv/unwatched": "it cannot be watched"}
 	for services, want := range map[string]string{
 		"app app:TAG after=pg" + pg:            "These can be rolled back automatically, with their data: shop/app.",
-		"app app:TAG after=pg replicas=2" + pg: "If shop/app fails, the data of shop/pg is not restored.",
+		"app app:TAG after=pg replicas=2" + pg: "",
 		"app app:TAG after=pg\n  worker worker:1 after=pg" + pg: "If shop/app fails after it has used shop/pg, it stays down: " +
 			"shop/worker also uses shop/pg.",
-		"app app:TAG after=cache\n  cache redis:7 volume=keys": "If shop/app fails, the data of shop/cache is not restored.",
+		"app app:TAG after=cache\n  cache redis:7 volume=keys": "",
 		"app app:TAG bind=/var/cache/ntfy":                     "These can be rolled back automatically, with their data: shop/app.",
 		"app app:TAG bind=/var/log/app":                        "An undo of shop/app leaves /var/log/app as the new version left it.",
 		"app app:TAG bind=/etc/localtime":                      "",

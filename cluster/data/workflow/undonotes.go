@@ -120,7 +120,7 @@ func (f *undoForecast) describe(b *bump) string {
 		return f.describeDatabases(b, own)
 	}
 	if !b.hasOwnData() && len(databases) > 0 && len(own) == 0 && SharedStorageOf(f.v, b.stack, b.spec) == "" {
-		return fmt.Sprintf("If %s fails, the data of %s is not restored.", b.key(), state.ListSome(databases))
+		return "" // it has nothing to undo; a shared database never rolls back for one of its clients
 	}
 	if isOlder {
 		note := b.key() + api.NoteOlderImage + ", on data that a newer one has used."
@@ -130,7 +130,7 @@ func (f *undoForecast) describe(b *bump) string {
 		return note
 	}
 	if gaps := f.gapsOf(b); len(gaps) > 0 {
-		return fmt.Sprintf("No checkpoint can undo all changes of %s: %s.", b.key(), state.ListSome(gaps))
+		return fmt.Sprintf("If %s fails, not all of its data can be rolled back: %s.", b.key(), state.ListSome(gaps))
 	}
 	manual := f.manualReasons(b)
 	if len(manual) == 0 || !b.hasOwnData() {
