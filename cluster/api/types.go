@@ -323,7 +323,7 @@ type Preview struct {
 	Machines []string `json:"machines,omitempty"`
 	// InDocker names the stacks that wait for adopt. The plan leaves them out.
 	InDocker []string `json:"inDocker,omitempty"`
-	// Known lists those Problems and Findings that the deployed revision has too, in stacks that the plan leaves alone.
+	// Known lists those Problems and Findings that the deployed revision has too, about what the plan leaves alone.
 	Known []manifest.Problem `json:"known,omitempty"`
 	// Blocked has the changes of the services that policy keeps from becoming steps.
 	Blocked []plan.Step `json:"blocked,omitempty"`

@@ -42,7 +42,8 @@ newest commit of the source is planned.
 For the policy source, or a PATH with --policy, the plan lists the changed settings, and the stacks
 that the policy would block or release. It is denied only if the policy has an error.
 
-Use -o wide to include the default hardening, or -o markdown for a pull request comment.
+Use -o wide to include the default hardening and the earlier warnings of unchanged services, or
+-o markdown for a pull request comment.
 
 Exit codes: 0 no changes, 1 changes or secrets that were not compared, 2 error or denied.`,
 		Example: "  gitopsctl plan .\n" +

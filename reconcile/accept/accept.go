@@ -62,6 +62,8 @@ type Intake struct {
 	CarriedOver bool
 	// Compared is set if Bundle is a result of [compat.KeepDeployed], which the source then records.
 	Compared bool
+	// IsRepeat is set if Git was not contacted for Bundle, so that an error of the last fetch remains.
+	IsRepeat bool
 	// MountedFiles returns the text files of a mount from the repository, by their paths in the container. Without it,
 	// only variables and commands show which names a service calls.
 	MountedFiles func(m manifest.Mount) map[string]string
@@ -95,7 +97,9 @@ func Revision(v *state.View, in Intake) plan.Plan {
 	next.Seen = in.Bundle.Revision
 	next.Problems = a.sourceProblems()
 	next.Waiting, a.holds = a.approvals()
-	next.Trouble = nil
+	if isUnfetched := in.IsRepeat && next.Trouble != nil && next.Trouble.ID == catalog.SourceFetch; !isUnfetched {
+		next.Trouble = nil
+	}
 	next.LostNames = nil
 	switch broken := a.revisionError(); {
 	case len(next.Waiting) > 0:

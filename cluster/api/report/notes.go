@@ -24,9 +24,6 @@ func notesOf(p api.Preview) (notes []string) {
 	if len(p.InDocker) > 0 {
 		notes = append(notes, "Left out until you run `gitopsctl adopt`: "+state.ListSome(p.InDocker)+".")
 	}
-	if len(p.Known) > 0 {
-		notes = append(notes, state.Count(len(p.Known), "earlier message")+" about unchanged stacks: see `gitopsctl plan -o wide`.")
-	}
 	return notes
 }
 

@@ -151,7 +151,7 @@ func (p *Pipeline) Admit(ctx context.Context, s state.Source, rev manifest.Revis
 			updated.relation, updated.earlier = relation, s.Accepted.Commit
 			updated.mounts = withEarlierNames(mounts, cached.mounts)
 			p.revisions[s.Name] = &updated
-			return p.accept(ctx, s.Name, relation)
+			return p.accept(ctx, s.Name, relation, false)
 		})
 		if err != nil || !stale {
 			return err
@@ -206,8 +206,8 @@ func (p *Pipeline) prepare(ctx context.Context, s state.Source, rev manifest.Rev
 }
 
 // accept commits the changes that a source's cached revision causes in the current view. It must
-// run in the decision loop.
-func (p *Pipeline) accept(ctx context.Context, source string, relation accept.Relation) error {
+// run in the decision loop. isRepeat is as in [accept.Intake].
+func (p *Pipeline) accept(ctx context.Context, source string, relation accept.Relation, isRepeat bool) error {
 	in := p.revisions[source]
 	if in == nil {
 		return nil
@@ -243,6 +243,7 @@ func (p *Pipeline) accept(ctx context.Context, source string, relation accept.Re
 		Mounts:       in.mounts,
 		CarriedOver:  true,
 		Compared:     true,
+		IsRepeat:     isRepeat,
 	}
 	if input.Reviews, err = p.reviewPlan(ctx, p.View(), input, in.images); err != nil {
 		return err
@@ -290,5 +291,5 @@ func (p *Pipeline) Reaccept(ctx context.Context, source string) error {
 			return err
 		}
 	}
-	return p.accept(ctx, source, relation)
+	return p.accept(ctx, source, relation, true)
 }

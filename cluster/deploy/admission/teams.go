@@ -130,7 +130,7 @@ func (p *Pipeline) retryTeamBlocks(ctx context.Context) error {
 		if in == nil || e.Value.Trouble != nil || e.Value.Accepted != in.loaded.Bundle.Revision {
 			continue
 		}
-		if err := p.accept(ctx, source, accept.RelationSame); err != nil {
+		if err := p.accept(ctx, source, accept.RelationSame, true); err != nil {
 			return err
 		}
 	}

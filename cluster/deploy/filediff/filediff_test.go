@@ -76,7 +76,7 @@ func TestAnnotateNamesTheChangedFilesOfADirectory(t *testing.T) {
 		return io.NopCloser(bytes.NewReader(blobs[digest])), nil
 	})
 	want := "=== conf/a\n@@ -1 +1 @@\n-1\n+2\n=== conf/gone\n@@ -1 +1 @@\n-y\n=== conf/new\n@@ -1 +1 @@\n+x\n" +
-		"=== conf/unknown (content not available)\n"
+		"=== conf/unknown (changed)\n"
 	if len(changes) != 1 || changes[0].Diff != want {
 		t.Errorf("got %+v", changes)
 	}

@@ -59,7 +59,7 @@ func (open Opener) diffMount(m manifest.Mount, oldDigest string) string {
 	before, beforeErr := open.entries(oldDigest)
 	after, afterErr := open.entries(m.Digest)
 	if beforeErr != nil || afterErr != nil {
-		return Note(name, "content not available")
+		return Note(name, "changed")
 	}
 	changed := differingPaths(before, after)
 	var out strings.Builder
@@ -107,7 +107,7 @@ func (open Opener) diffFile(name, oldDigest, newDigest string) string {
 	before, beforeErr := open.read(oldDigest, MaxSize)
 	after, afterErr := open.read(newDigest, MaxSize)
 	if beforeErr != nil || afterErr != nil {
-		return Note(name, "content not available")
+		return Note(name, "changed") // a plan of a checkout has no content
 	}
 	return Unified(name, before, after)
 }
