@@ -14,6 +14,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cmd/internal/output"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -82,8 +83,16 @@ func (c *cli) noteWarnings(st api.Status, stack string) {
 	for _, s := range st.Sources {
 		problems = append(problems, s.Problems...)
 	}
+	isChanged := func(s status.StackStatus) bool {
+		return s.Outcome.Kind == "" || slices.ContainsFunc(st.Sources, func(source api.SourceStatus) bool {
+			return source.Name == s.Source && source.Seen == s.Outcome.Revision
+		})
+	}
+	hasChange := slices.ContainsFunc(st.Stacks, isChanged)
 	for _, s := range st.Stacks {
-		problems = append(problems, s.Problems...)
+		if isChanged(s) || !hasChange { // otherwise they would seem to be about the commit
+			problems = append(problems, s.Problems...)
+		}
 	}
 	for _, p := range problems {
 		otherStack := stack != "" && p.Stack != "" && p.Stack != stack
@@ -122,7 +131,16 @@ func currentActivity(svc status.ServiceStatus) string {
 			return cmp.Or(t.Report.Reason.Message, "pulling image "+t.Image)
 		}
 	}
+	if isOrdinaryStart(svc.Reason) {
+		return "starting"
+	}
 	return cmp.Or(api.ShortCommits(svc.Reason.Message), string(svc.Step), "done")
+}
+
+// isOrdinaryStart reports whether a reason only quotes a check that a starting task has yet to pass.
+func isOrdinaryStart(why state.Reason) bool {
+	isStarting := why.ID == catalog.TaskStarting || why.ID == catalog.TaskUnready
+	return isStarting && why.Next == "" && why.Cause.Code != state.CauseNeverPassed
 }
 
 func terminalSize(w io.Writer) (columns, rows int) {

@@ -12,10 +12,10 @@ import (
 type progressLog map[[2]string]bool
 
 // next returns the line for a stack's progress, or "" if that is no new step. An expected wait, such as that for a
-// dependency, is named once.
+// dependency, is named once. The checks that a starting task has yet to pass would read like errors, and are left out.
 func (printed progressLog) next(p api.Progress) string {
 	isExpected := catalog.Lookup(p.Reason.ID).Fault == catalog.NoFault && p.Reason.Is(catalog.ClassGate|catalog.ClassSymptom)
-	if isExpected && !printed.add(p.Stack, cmp.Or(string(p.Reason.Cause.Code), p.Reason.ID)) {
+	if isOrdinaryStart(p.Reason) || isExpected && !printed.add(p.Stack, cmp.Or(string(p.Reason.Cause.Code), p.Reason.ID)) {
 		p.Reason = state.Reason{}
 		p.IsWatched = false
 	}

@@ -78,6 +78,9 @@ func addTrialStatus(v *state.View, st *ServiceStatus) {
 		at := slices.IndexFunc(st.Tasks, func(t TaskStatus) bool { return t.ID == trial.Task && t.Report.Ready() })
 		if trial.IsTrial && trial.Grade == state.SiteFailing && at >= 0 {
 			why := plan.Reasonf(catalog.TaskStarting, "gets no traffic yet: %s", answers.Describe(trial, st.Stack).Message)
+			if trial.Answer.IsSilence() { // as every program does for a moment
+				why.Message = "is starting, and gets traffic once " + trial.URL + " answers"
+			}
 			st.Tasks[at].Report.Health = state.HealthStarting
 			st.Tasks[at].Report.Reason = why
 			st.Reason = cmp.Or(st.Reason, why.Restate("task %d %s", st.Tasks[at].Slot, why.Message))
