@@ -188,7 +188,7 @@ func (l *leader) recordLeaderlessPeriod(ctx context.Context) error {
 		Time: now.Wall.UTC(), Kind: "standstill", Actor: "leader",
 		Reason: state.Reason{
 			ID: catalog.ClusterStandstill,
-			Message: fmt.Sprintf("no leader for %s (or less, after a power cut or a jump of the clock); scheduling was paused, "+
+			Message: fmt.Sprintf("no leader for %s (or less, after a power cut or a jump of the clock); deployments were paused, "+
 				"and tasks on running nodes continued", gap.Round(time.Second)),
 		},
 	})

@@ -248,7 +248,7 @@ func (c *cli) printAdoption(previews []adopt.Preview, isSingle bool) error {
 }
 
 func listAdoptionSteps(p adopt.Preview, step func(name string, objects ...string)) {
-	step("store sealed", p.Sealed...)
+	step("store encrypted", p.Sealed...)
 	step("store in clear text", p.Plain...)
 	if p.Approve != "" {
 		step("approve", fmt.Sprintf("commit %.8s of source %s", p.Approve, p.Source))

@@ -24,7 +24,8 @@ func (c *cli) retryCmd() *cobra.Command {
 		Long: `Try again after fixing a cause outside Git. The command repeats a rollout that was rolled back,
 reruns failed jobs and builds, and replaces the tasks of services that have stalled or keep failing.
 It leaves everything else running. A scheduled job runs again only if you name it. If nothing fails
-in a stack that you rolled back, the stack follows Git again.
+in a stack that you rolled back, the stack follows Git again. To get an image that you have rebuilt
+under the same tag, use refresh instead.
 
 ` + waitExitCodes,
 		Example: "  gitopsctl retry shop --wait\n" +

@@ -32,7 +32,6 @@ func (a *acceptance) checkRenames() []hold {
 
 // checkLeftValues holds each removed stack whose new name lacks a value that is stored for it, with that name.
 func (a *acceptance) checkLeftValues() (holds []hold) {
-	const format = "stack %s appears to be renamed to %s, which lacks %s, or keep the old name with `name: %[1]s`"
 	for _, name := range a.gone {
 		old := &a.v.Stacks.Ref(name).Value
 		if old.Applied == nil {
@@ -44,12 +43,13 @@ func (a *acceptance) checkLeftValues() (holds []hold) {
 			if next == nil || a.wasAccepted(next) {
 				continue
 			}
-			left := a.leftValues(name, next)
+			left, command := a.leftValues(name, next)
 			if left == "" { // the others only look like it
 				found = nil
 				break
 			}
-			why := plan.Reasonf(catalog.StackRenamed, format, name, newName, left)
+			why := plan.Reasonf(catalog.StackRenamed, "stack %s appears to be renamed to %s, which lacks %s", name, newName, left).
+				Advise("run %s, or keep the old name with `name: %s`", command, name)
 			found = append(found, hold{why: why, stacks: []string{name, newName}, isAboutInputs: true})
 		}
 		holds = append(holds, found...)
@@ -58,19 +58,19 @@ func (a *acceptance) checkLeftValues() (holds []hold) {
 }
 
 // leftValues names the variables or the secret that only the old name of a stack has, and the command that stores them.
-func (a *acceptance) leftValues(old string, next *manifest.Stack) string {
+func (a *acceptance) leftValues(old string, next *manifest.Stack) (left, command string) {
 	has := storedVariables(a.v, a.in.Source, next.Name)
-	left := slices.DeleteFunc(storedVariables(a.v, a.in.Source, old), func(name string) bool { return slices.Contains(has, name) })
-	if len(left) > 0 {
-		return "the stored " + state.ListSome(left) + ": run `gitopsctl var import .` in the checkout or " +
+	names := slices.DeleteFunc(storedVariables(a.v, a.in.Source, old), func(name string) bool { return slices.Contains(has, name) })
+	if len(names) > 0 {
+		return "the stored " + state.ListSome(names), "`gitopsctl var import .` in the checkout or " +
 			"`gitopsctl var set --stack " + next.Name + " NAME`"
 	}
 	for _, s := range next.Secrets {
 		if s.External && !a.v.Secrets.Has(s.Name) && a.v.Secrets.Has(old+"/"+s.Key) {
-			return "the secret " + s.Key + ": run `gitopsctl secret set " + manifest.ShellWord(s.Name) + " < FILE`"
+			return "the secret " + s.Key, "`gitopsctl secret set " + manifest.ShellWord(s.Name) + " < FILE`"
 		}
 	}
-	return ""
+	return "", ""
 }
 
 // storedVariables returns the names of the variables that are stored for a stack, in any of its env files.
@@ -113,8 +113,8 @@ func (a *acceptance) checkRename(old *state.Stack, volumes []state.Volume) (h ho
 		if len(h.stacks) == 0 {
 			h.stacks = []string{old.Name}
 			h.why = plan.Reasonf(catalog.StackRenamed, "stack %s appears to be renamed to %s; its data (including %s) %s, "+
-				"and %s would start empty: keep the old name with `name: %s`",
-				old.Name, newName, volumes[at].Name, fate, newName, old.Name)
+				"and %s would start empty", old.Name, newName, volumes[at].Name, fate, newName).
+				Advise("to keep the data, keep the old name with `name: %s`", old.Name)
 		}
 		h.stacks = append(h.stacks, newName)
 	}

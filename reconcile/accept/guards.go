@@ -28,7 +28,7 @@ func WaitsOf(v *state.View, in Intake, src state.Source) []plan.Step {
 	}
 	for _, stack := range state.Keys(holds) {
 		for _, h := range holds[stack] {
-			a.addStep(plan.ActWait, plan.CauseRevision, stack, adviseApproval(h.why, stack, in.Bundle.Revision))
+			a.addStep(plan.ActWait, plan.CauseRevision, stack, a.adviseApproval(h.why, stack, in.Bundle.Revision))
 		}
 	}
 	return a.plan.Steps
@@ -48,7 +48,7 @@ func (a *acceptance) approvals() (reasons []state.Reason, byStack map[string][]h
 		if a.needsOwnApproval(h) {
 			shown = append(shown, h)
 		} else if listed++; listed <= maxListedHolds {
-			reasons = append(reasons, adviseApproval(h.why, a.in.Source, a.in.Bundle.Revision))
+			reasons = append(reasons, a.adviseApproval(h.why, a.in.Source, a.in.Bundle.Revision))
 		}
 	}
 	return reasons, holdsByStack(shown)

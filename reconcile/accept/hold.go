@@ -125,7 +125,7 @@ func (a *acceptance) findHolds() (holds []hold) {
 func (a *acceptance) shows(stack string, why state.Reason) bool {
 	e, _ := a.v.Stacks.Get(stack)
 	return e.Value.Wanted.IsHeld() && slices.ContainsFunc(e.Value.Wanted.Reasons, func(shown state.Reason) bool {
-		return shown.SameAs(adviseApproval(why, stack, e.Value.Wanted.Revision))
+		return shown.SameAs(a.adviseApproval(why, stack, e.Value.Wanted.Revision))
 	})
 }
 
@@ -188,7 +188,7 @@ func (a *acceptance) applyHolds(name string, w *state.Wanted) {
 	w.Decision = state.DecisionBlocked
 	w.Reasons = nil
 	for _, h := range holds {
-		w.Reasons = append(w.Reasons, adviseApproval(h.why, name, w.Revision))
+		w.Reasons = append(w.Reasons, a.adviseApproval(h.why, name, w.Revision))
 	}
 }
 
@@ -209,10 +209,16 @@ func endApproval(s *state.Stack) {
 }
 
 // adviseApproval adds the command that approves a source or a stack.
-func adviseApproval(why state.Reason, name string, rev manifest.Revision) state.Reason {
-	if why.ID == catalog.PortTakeover { // on the same node, an approved service cannot start
-		const advice = "use another port, or remove it from the other stack; if each is meant for its own nodes, run `%s`"
-		return why.Advise(advice, deployment.ApproveCommand(name, rev))
+func (a *acceptance) adviseApproval(why state.Reason, name string, rev manifest.Revision) state.Reason {
+	const freePort = "use another port, or remove it from the other stack"
+	advice := ifIntended
+	switch {
+	case why.ID == catalog.PortTakeover && a.v.Nodes.Len() == 1: // on the same node, an approved service cannot start
+		return why.Advise(freePort)
+	case why.ID == catalog.PortTakeover:
+		advice = freePort + "; if each is meant for its own nodes, run `%s`"
+	case why.ID == catalog.StackRenamed: // the rename is intended, but rarely the loss
+		advice = "to start without it, run `%s`"
 	}
-	return why.Advise(ifIntended, deployment.ApproveCommand(name, rev))
+	return why.Advise(advice, deployment.ApproveCommand(name, rev))
 }

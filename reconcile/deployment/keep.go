@@ -16,7 +16,8 @@ const (
 )
 
 // AdviseKeeping returns [state.Cause.Keep] for the cause of an automatic rollback. It is empty for a version that has
-// never run, such as one whose image is missing. action is the one that keeps a task that fails.
+// never run, such as one whose image is missing, or that has crashed.
+// action is the one that keeps a task that fails.
 func AdviseKeeping(v *state.View, stack *manifest.Stack, why state.Reason, action manifest.FailureAction) string {
 	accept := strings.TrimPrefix(AdviseAccepting(stack.Name, why), "; ")
 	hasExited := why.Is(catalog.ClassCrash) || why.ID == catalog.TaskAttempts || why.ID == catalog.TaskStopped
@@ -28,7 +29,7 @@ func AdviseKeeping(v *state.View, stack *manifest.Stack, why state.Reason, actio
 		return accept
 	case why.ID == catalog.PortClosed:
 		return adviseRemovingPort
-	case stack.Format != "": // the keys below are those of Compose
+	case hasExited, stack.Format != "": // the keys below are those of Compose
 		return ""
 	case isOverdue && why.Cause.Site != "":
 		return adviseMoreTime + "; " + accept
@@ -38,7 +39,7 @@ func AdviseKeeping(v *state.View, stack *manifest.Stack, why state.Reason, actio
 		return adviseMoreTime
 	case why.ID == catalog.RolloutDeadline, why.ID == catalog.RolloutAnalysis:
 		return "to keep this version, set `deploy.update_config.failure_action: pause`"
-	case hasExited, why.ID == catalog.RouteErrors, why.Is(catalog.ClassSymptom), why.ID == catalog.TaskStarting:
+	case why.ID == catalog.RouteErrors, why.Is(catalog.ClassSymptom), why.ID == catalog.TaskStarting:
 		return "to keep this version, set `deploy.update_config.failure_action: " + string(action) + "`"
 	}
 	return ""

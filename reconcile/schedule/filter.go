@@ -324,6 +324,9 @@ func (t *tally) summary(nodes int) string {
 	if nodes == 0 {
 		return "the cluster has no nodes"
 	}
+	if nodes == 1 {
+		return t.reason()
+	}
 	if t.n[memoryFilter] == nodes {
 		return fmt.Sprintf("no node has the %s of memory that it reserves (most free: %s)", t.memory, roundDown(t.mostFree))
 	}

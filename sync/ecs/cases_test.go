@@ -36,8 +36,8 @@ func TestDefinitionsMeanWhatTheyMeanInECS(t *testing.T) {
 		{on, env("${NO}"), "task.json:2: warn: ${NO} is not set"},
 		{on, env("${TOKEN}"), `"A":"[[sealed.TOKEN.`},
 		{on, app(`"cpu": ${TAG}`), "!error"},
-		{on, app(`"cpu": ${TOKEN}`), "task.json:2: error: variable TOKEN is sealed"},
-		{on, app(`"privileged": "${TOKEN}"`), "task.json:2: error: variable TOKEN is sealed"},
+		{on, app(`"cpu": ${TOKEN}`), "task.json:2: error: variable TOKEN is stored encrypted"},
+		{on, app(`"privileged": "${TOKEN}"`), "task.json:2: error: variable TOKEN is stored encrypted"},
 	} {
 		o := rendertest.Options(t, &txtar.Archive{Files: []txtar.File{
 			{Name: "gitops.yaml", Data: []byte(`stacks: [{path: shop, format: ecs, vars: {TAG: "2", ODD: "a\"b\n"}, ` + c.entry + `}]`)},

@@ -153,7 +153,7 @@ func (v *validator) checkPorts() {
 						break
 					}
 					v.report("port-shared", s.Name, at, "port %d/%s is also published by service %s, "+
-						"so it stays node-local and the two cannot share a node; use different ports",
+						"so the two cannot run on the same machine; use different ports",
 						p.Published, p.Proto(), u.service)
 					v.problems[len(v.problems)-1].Severity = Warn // both work on different nodes
 					break

@@ -76,8 +76,8 @@ func checkSharedPorts(b *manifest.Bundle) []manifest.Problem {
 				if other := all[(i+n)%len(all)]; canMeet(p.stack, other.stack) && addressesOverlap(p.addresses, other.addresses) {
 					pos := p.stack.Origin(p.service + ".ports")
 					out = append(out, problemAt(manifest.Warn, "port-shared", p.stack.Name, pos,
-						"port %d/%s is also published by stack %s, so it stays node-local and the two cannot "+
-							"share a node; use different ports", k.port, k.proto, other.stack.Name))
+						"port %d/%s is also published by stack %s, so the two cannot run on the same machine; "+
+							"use different ports", k.port, k.proto, other.stack.Name))
 					break
 				}
 			}

@@ -84,7 +84,7 @@ func otherRisks(p api.Preview) []risk {
 		case s.Action == plan.ActRefuse && s.Reason.ID == catalog.PlacementDataNotMoved:
 			add(&failing, "The new version of "+subject(s)+" waits until you move its data; what runs now keeps running")
 		case s.Action == plan.ActRefuse:
-			add(&failing, "Cannot start "+s.Stack+"/"+s.Service+": it is unschedulable")
+			add(&failing, "Cannot start "+s.Stack+"/"+s.Service)
 		case s.Action == plan.ActStop:
 			add(&down, "Stops "+subject(s))
 		}

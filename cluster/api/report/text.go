@@ -155,7 +155,7 @@ func placesOf(s plan.Step) []string {
 		line := "on " + w.to + ": " + numbered(slots[w])
 		switch {
 		case w.to == "":
-			line = "unschedulable: " + numbered(slots[w])
+			line = "cannot start: " + numbered(slots[w])
 		case w.from != "":
 			line += ", from " + w.from
 		}
@@ -345,7 +345,7 @@ func counts(p api.Preview) string {
 		n    int
 		what string
 	}{{s.Create, "to create"}, {s.Replace, "to replace"}, {s.Update, "to update in place"}, {s.Stop, "to stop"}, {s.Remove, "to remove"},
-		{s.Blocked, "blocked"}, {s.Failed, "failed"}, {s.Refused, "unschedulable"},
+		{s.Blocked, "blocked"}, {s.Failed, "failed"}, {s.Refused, "unable to start"},
 		{s.Waiting - held, "waiting for approval"}, {held, "on hold"}, {s.Unknown, "not compared"}} {
 		if n.n > 0 {
 			parts = append(parts, fmt.Sprintf("%d %s", n.n, n.what))

@@ -125,14 +125,14 @@ func describePartialTarget(v *state.View, s *state.Stack, to state.Applied) stri
 	lacking := slices.DeleteFunc(inGit.Value.Names(), func(name string) bool {
 		return inGit.Value.Services[name] == working.Value.Services[name]
 	})
-	text := "; only a part of that commit has ever run"
+	text := "; that commit was only partly deployed"
 	if len(lacking) > 0 {
-		text += ", without its change of " + state.ListSome(lacking)
+		text += ", so its change of " + state.ListSome(lacking) + " stays out"
 	}
 	for _, o := range s.History[at:] {
 		if isWhole := o.Kind == state.Deployed && o.Working == ""; isWhole && v.Releases.Has(o.Release) {
 			name := deployment.RevisionName(s, state.Applied{Revision: o.Revision, Release: o.Release})
-			return text + fmt.Sprintf("; `gitopsctl rollback %s %.8s` returns the whole stack", s.Name, name)
+			return text + fmt.Sprintf("; for the last complete one, run `gitopsctl rollback %s %.8s`", s.Name, name)
 		}
 	}
 	return text

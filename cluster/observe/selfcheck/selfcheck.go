@@ -86,10 +86,11 @@ func New(host feature.Host, cfg Config) feature.Feature {
 		return cfg.ListenFault()
 	}
 	shared := &hostDisks{view: host.View, node: host.ID, own: watched}
+	const freeSpace = "free space there; `gitopsctl disk` shows what uses it"
 	c := &checker{State: host.State, node: host.ID, lowDisks: shared.findLow, checks: []check{
 		{catalog.NodeRuntime, api.SeverityCritical, "cannot observe or restart its tasks",
 			"restart containerd there", w.CheckRuntime, true},
-		{api.ReasonDiskFull, api.SeverityCritical, "cannot write to its disk", "free space there", checkFull, true},
+		{api.ReasonDiskFull, api.SeverityCritical, "cannot write to its disk", freeSpace, checkFull, true},
 		{api.ReasonNodeStuck, api.SeverityCritical, "is stuck", "", logFault, false},
 		{catalog.NodeDNS, api.SeverityCritical, "does not answer the DNS queries of its tasks",
 			"free port 7453 there, and run `gitopsd check`", w.CheckDNS, false},
@@ -97,7 +98,7 @@ func New(host feature.Host, cfg Config) feature.Feature {
 		{catalog.NodePort, api.SeverityWarning, "cannot publish a port", "", w.CheckPorts, false},
 		{catalog.NodeListener, api.SeverityWarning, "cannot open a listener",
 			"free the port or restore the address there, or change the flag with `gitopsd install`", checkListeners, false},
-		{catalog.NodeDiskLow, api.SeverityWarning, "is low on disk space", "free space there", checkLow, true},
+		{catalog.NodeDiskLow, api.SeverityWarning, "is low on disk space", freeSpace, checkLow, true},
 		{catalog.NodeHostDisk, api.SeverityWarning, "cannot write to the disk of a host path",
 			"free space on that disk; if it is read-only, see `dmesg` there", shared.check, false},
 	}}

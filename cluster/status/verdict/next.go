@@ -91,8 +91,7 @@ var stepRules = []struct {
 		return "if it keeps crashing, push a fix, or " + f.wayBack() // it may have been a single kill
 	}},
 	{"a job has failed", func(f failure) bool { return f.needsData() && f.failedJob() != "" }, func(f failure) string {
-		return fmt.Sprintf("see `gitopsctl job logs %s/%s`, and push a fix, or %s; %s",
-			f.stack.Name, f.failedJob(), f.wayBack(), adviseOnRebuild(f.stack.Name))
+		return fmt.Sprintf("see `gitopsctl job logs %s/%s`, and push a fix, or %s", f.stack.Name, f.failedJob(), f.wayBack())
 	}},
 	{"data has a copy", failure.needsData, func(f failure) string { return "push a fix, or " + f.wayBack() }},
 	{"data has no copy", failure.isKeptForData, func(f failure) string {

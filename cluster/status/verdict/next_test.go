@@ -40,8 +40,8 @@ func TestNextStepAfterAFailedUpdate(t *testing.T) {
 		},
 		"no copy": {
 			state.Stalled, status.Update{Phase: status.UpdateOpen},
-			"see `gitopsctl logs shop/web`; push a fix, or run `gitopsctl retry shop` if the commit is right; " +
-				"if you have rebuilt the tag, run `gitopsctl refresh shop`", []StepKind{StepRetry},
+			"see `gitopsctl logs shop/web`; push a fix, or run `gitopsctl retry shop` if the commit is right",
+			[]StepKind{StepRetry},
 		},
 		"migrating": {
 			state.Stalled, status.Update{Phase: status.UpdateMigrating, Checkpoint: taken}, "wait, ", []StepKind{StepRollbackData},

@@ -91,12 +91,7 @@ func adviseOnStall(stack string, o state.Outcome) string {
 	if o.Trigger.IsValue() {
 		return deployment.NextStep(stack, o)
 	}
-	return "push a fix, or run `gitopsctl retry " + stack + "` if the commit is right; " + adviseOnRebuild(stack)
-}
-
-// adviseOnRebuild names the command that gets a corrected image under the same tag. A retry would run the same digest.
-func adviseOnRebuild(stack string) string {
-	return "if you have rebuilt the tag, run `gitopsctl refresh " + stack + "`"
+	return "push a fix, or run `gitopsctl retry " + stack + "` if the commit is right"
 }
 
 // endings word those that need attention.

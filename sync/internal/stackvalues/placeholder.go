@@ -72,7 +72,7 @@ func (r *Resolver) RefuseSealed(placeholder, field string, pos manifest.Pos) {
 		r.Needs.Missing[name] = variables.Reference{Pos: pos}
 		r.Needs.MarkPlain(name, "labels")
 	}
-	r.Errorf(RuleSealed, pos, "variable %s is sealed, but %s is stored in clear text; if the value is not secret, "+
+	r.Errorf(RuleSealed, pos, "variable %s is stored encrypted, but %s is stored in clear text; if the value is not secret, "+
 		"run `gitopsctl var set --stack %s --plain %s=VALUE`", name, field, r.Stack, name)
 }
 
