@@ -151,7 +151,7 @@ func TestDeniedCanaryStaysBehindALaterCommit(t *testing.T) {
 	r.outcome(state.Stalled)
 	for id, task := range r.View().Tasks.Below("shop/") {
 		if task.Value.Revision.Commit == scenario.Commit("c0") { // its slot must not get the denied version
-			r.put(state.Delete[state.Task](id, task.Version))
+			r.loseTask(id)
 		}
 	}
 	r.runs("web:1", "web:2")

@@ -68,8 +68,7 @@ func TestPlanGate(t *testing.T) {
 	if got := r.tasks("shop"); got != "web:1" {
 		t.Errorf("shop runs %s", got)
 	}
-	task, _ := r.View().Tasks.Get("shop/web.1.1")
-	r.put(state.Delete[state.Task]("shop/web.1.1", task.Version))
+	r.loseTask("shop/web.1.1")
 	r.until("shop is healed", func(*state.View) bool { return r.tasks("shop") == "web:1" })
 
 	op := api.Operation{Kind: api.OpRestart, ID: "1", Stack: "shop"}
@@ -243,8 +242,7 @@ func TestPolicySource(t *testing.T) {
 	if stack, _ := r.View().Stacks.Get("shop"); e.Value.PolicyHash == first || stack.Value.Wanted.Verdict.Policy != e.Value.PolicyHash || e.Value.Accepted.Commit != scenario.Commit("p2") {
 		t.Errorf("the source says %s, the verdict %s", e.Value.PolicyHash, stack.Value.Wanted.Verdict.Policy)
 	}
-	task, _ := r.View().Tasks.Get("shop/web.1.1")
-	r.put(state.Delete[state.Task]("shop/web.1.1", task.Version))
+	r.loseTask("shop/web.1.1")
 	r.until("the denied stack is healed", func(*state.View) bool { return r.tasks("shop") == "web:1" })
 
 	broken := fstest.MapFS{"noweb.rego": &fstest.MapFile{Data: []byte("package custom.noweb\n\ndeny contains x")}}

@@ -387,6 +387,19 @@ func (r *rig) put(changes ...state.Change) {
 	}
 }
 
+// loseTask deletes a task, whatever the leader writes to it meanwhile.
+func (r *rig) loseTask(id string) {
+	r.t.Helper()
+	err := r.runInLeaderLoop(r.t.Context(), func(*leader) error {
+		task, _ := r.View().Tasks.Get(id)
+		_, err := r.propose(r.t.Context(), state.Command{Actor: "test", Items: []state.Item{{state.Delete[state.Task](id, task.Version)}}})
+		return err
+	})
+	if err != nil {
+		r.t.Fatal(err)
+	}
+}
+
 // until waits for a condition of the view.
 func (r *rig) until(what string, ok func(v *state.View) bool) {
 	r.t.Helper()
