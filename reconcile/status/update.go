@@ -63,6 +63,9 @@ func findUpdates(v *state.View, s *state.Stack, rel *state.Release) (all []Updat
 			continue
 		}
 		u.addImages(v, s.Name, from, to)
+		if isInnocent := u.Phase != UpdateUndone && u.ToDigest == "" && manifest.RunsAlike(old, next); isInnocent {
+			continue
+		}
 		switch {
 		case svc.Bad != "":
 			u.Revision = svc.BadRevision

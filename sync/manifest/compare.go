@@ -55,6 +55,20 @@ var inPlacePaths = []string{
 	"containers[].resources.generic", "containers[].preStop", "containers[].stopDelay", "containers[].nextImageDigest",
 }
 
+// inertKeys are the fields of a service that only say how it is updated, watched or backed up.
+var inertKeys = []string{
+	"backup", "skipsCheckpoints", "standby", "update", "rollback", "canary", "blueGreen", "rolloutDeadline", "checks",
+	"disruption", "ignoresAnswers", "ignoredHosts", "skipsPolling", "rollsBackAlone", "refusesOnUpdate", "sensitive",
+}
+
+// RunsAlike reports whether two specs have the same tasks, mounted files, limits and routes.
+func RunsAlike(old, new *Service) bool {
+	_, changes := Compare(old, new)
+	return !slices.ContainsFunc(changes, func(c Change) bool {
+		return !slices.Contains(inertKeys, c.Path[:strings.IndexAny(c.Path+".", ".[")])
+	})
+}
+
 // Compare returns the largest effect of the changes from old to new, and the changed fields in path order. It omits the
 // replicas of an autoscaled service, which are only its initial size. Values that either spec marks as sensitive are
 // masked.
