@@ -136,7 +136,10 @@ func (c *controller) collect(g group) (change Change, isComplete bool) {
 		name := map[manifest.UpdateKinds]string{
 			manifest.UpdateDigest: "digest", manifest.UpdatePatch: "patch", manifest.UpdateMinor: "minor",
 		}[kindOf(from, to)]
-		change.Images[key], change.Subject = member.Available, fmt.Sprintf("Update %s to %s", key, to)
+		change.Images[key], change.Subject = member.Available, member.subject(rule, member.Available)
+		if member.IsRunning && from == to {
+			name = "pin"
+		}
 		lines = append(lines, fmt.Sprintf("| `%s` | `%s` | `%s` | %s |", key, from, to, cmp.Or(name, "major")))
 	}
 	if len(lines) > 1 {

@@ -6,11 +6,14 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
 	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
+	"github.com/gitopsd/gitopsd/reconcile/images"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/team"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -35,7 +38,12 @@ func (c *controller) updateImage(ctx context.Context, j *job, src state.Source, 
 		return
 	}
 	j.rule, j.due, j.lostRaceAt = rule, now.Add(rule.Interval.Std()), ""
+	known := j.news(rule.Stack + "/" + rule.Service)
 	image, err := c.selectImage(ctx, j, rule)
+	j.Unreachable = ""
+	if errors.Is(err, runtime.ErrUnavailable) {
+		j.Unreachable, _, _ = strings.Cut(rule.Image, "/")
+	}
 	switch {
 	case err != nil:
 	case len(j.Candidates) == 0:
@@ -45,15 +53,10 @@ func (c *controller) updateImage(ctx context.Context, j *job, src state.Source, 
 	case rule.Mode == manifest.UpdateNotify || rule.Group != "" || image == "":
 		j.Available, j.Current = image, rule.Image
 	default:
-		_, tag, digest := splitImage(image)
-		if digest != "" {
-			tag += fmt.Sprintf(" (%.19s)", digest)
-		}
 		j.Available = ""
 		err = c.submit(ctx, j, src, Change{
 			Stack: rule.Stack, Images: map[string]string{rule.Service: image},
-			Subject: fmt.Sprintf("Update %s/%s to %s", rule.Stack, rule.Service, tag),
-			Body:    "The registry has a newer image than `" + rule.Image + "`.",
+			Subject: j.subject(rule, image), Body: j.body(rule),
 		}, rule.Mode)
 		if err != nil {
 			j.lostRaceAt, j.due = src.Accepted.Commit, now.Add(min(rule.Interval.Std(), retryInterval))
@@ -71,7 +74,58 @@ func (c *controller) updateImage(ctx context.Context, j *job, src state.Source, 
 	} else if j.refusal != nil {
 		err = cmp.Or(err, errors.New(j.refusal.Message))
 	}
+	c.announce(j, src, rule, known)
 	j.finish(rule.Stack, err)
+}
+
+// subject returns the first line of the commit that sets an image.
+func (j *job) subject(rule manifest.ImageUpdate, image string) string {
+	_, from, _ := splitImage(rule.Image)
+	_, to, digest := splitImage(image)
+	verb := "Update"
+	if j.IsRunning && from == to {
+		verb = "Pin"
+	}
+	if digest != "" && (rule.Group == "" || from == to) {
+		to += fmt.Sprintf(" (%.19s)", digest)
+	}
+	return fmt.Sprintf("%s %s/%s to %s", verb, rule.Stack, rule.Service, to)
+}
+
+func (j *job) body(rule manifest.ImageUpdate) string {
+	if j.IsRunning {
+		return "This is the image that already runs as `" + rule.Image + "`."
+	}
+	return "The registry has a newer image than `" + rule.Image + "`."
+}
+
+// announce adds an event for each update that is not known yet, and that no commit or pull request is going to bring.
+func (c *controller) announce(j *job, src state.Source, rule manifest.ImageUpdate, known []string) {
+	unproposed := j.record
+	if c.willPropose(src, rule, j.Available) {
+		unproposed.Available = ""
+	}
+	now := c.Now()
+	for i, news := range unproposed.news(rule.Stack + "/" + rule.Service) {
+		if id := manifest.Hash(news)[:12]; !slices.Contains(known, news) && !slices.Contains(j.Proposed, id) {
+			j.Proposed = remember(j.Proposed, id)
+			j.events = append(j.events, state.Set(state.EventKey(now.Log, i), state.Event{
+				Time: now.Wall.UTC(), Kind: string(updates), Actor: "leader", Source: src.Name, Stack: rule.Stack, Service: rule.Service,
+				Reason: state.Reason{ID: catalog.ImageAvailable, Message: news},
+			}))
+		}
+	}
+}
+
+// willPropose reports whether an update that a rule has found gets a commit or a pull request.
+func (c *controller) willPropose(src state.Source, rule manifest.ImageUpdate, image string) bool {
+	_, from, _ := splitImage(rule.Image)
+	_, to, _ := splitImage(image)
+	if rule.Mode != manifest.UpdatePullRequest || isUnattended(rule, from, to) {
+		return isUnattended(rule, from, to)
+	}
+	_, err := c.repos.Forge(src.Name)
+	return err == nil
 }
 
 // checkSignature returns a refusal if nobody would review an update, and nodes may refuse its image. The check of a pull
@@ -87,7 +141,7 @@ func (c *controller) checkSignature(ctx context.Context, rule manifest.ImageUpda
 	return c.worker.CheckSignature(ctx, rules.Value, gated)
 }
 
-// selectImage returns the newest image that is old enough, was not rolled back and passes checkSignature, or "".
+// selectImage returns the newest image that is old enough, was not rolled back or reverted, and passes checkSignature, or "".
 func (c *controller) selectImage(ctx context.Context, j *job, rule manifest.ImageUpdate) (string, error) {
 	j.refusal = nil
 	repository, _, currentDigest := splitImage(rule.Image)
@@ -118,6 +172,10 @@ func (c *controller) selectImage(ctx context.Context, j *job, rule manifest.Imag
 		if image == rule.Image || slices.Contains(j.RolledBack, repository+":"+tag+"@"+digest) {
 			continue
 		}
+		if hasRun(c.View(), rule, image) {
+			j.RolledBack = remember(j.RolledBack, image)
+			continue
+		}
 		if known.Digest != digest {
 			known = candidate{digest, now}
 		}
@@ -128,6 +186,7 @@ func (c *controller) selectImage(ctx context.Context, j *job, rule manifest.Imag
 		refusal := c.checkSignature(ctx, rule, image, digest)
 		if refusal == nil {
 			selected = image
+			j.IsRunning = digest == runningDigest(c.View(), rule)
 			break
 		}
 		j.refusal = cmp.Or(j.refusal, refusal)
@@ -181,6 +240,25 @@ func (j *job) noteRollbacks(v *state.View, source string, rule manifest.ImageUpd
 			j.RolledBack, j.isDirty = remember(j.RolledBack, image), true
 		}
 	}
+}
+
+// hasRun reports whether an earlier commit had an image, which has then been reverted.
+func hasRun(v *state.View, rule manifest.ImageUpdate, image string) bool {
+	e, _ := v.Stacks.Get(rule.Stack)
+	hasImage := func(o state.Outcome) bool { return imageIn(v, o.Release, rule.Service) == image }
+	return hasImage(e.Value.Outcome) || slices.ContainsFunc(e.Value.History, hasImage)
+}
+
+// runningDigest returns that of a rule's container in the stable release, or "".
+func runningDigest(v *state.View, rule manifest.ImageUpdate) string {
+	e, _ := v.Stacks.Get(rule.Stack)
+	release, _ := v.Releases.Get(cmp.Or(e.Value.Stable, e.Value.Applied, &state.Applied{}).Release)
+	for _, spec := range release.Value.Services {
+		if v.ServiceSpec(spec).Container(rule.Service) != nil {
+			return images.PinOf(v, rule.Stack, spec, rule.Service)
+		}
+	}
+	return ""
 }
 
 func imageIn(v *state.View, release, container string) string {

@@ -78,6 +78,9 @@ type record struct {
 	Available  string               `json:"available,omitempty"` // in mode notify, or for the rule's group
 	Current    string               `json:"current,omitempty"`   // the image that Available would replace
 	Unsigned   string               `json:"unsigned,omitempty"`  // why a newer image is passed over
+	IsRunning  bool                 `json:"running,omitempty"`   // Available has the digest that runs
+	// Unreachable names the registry, if Error is that it does not answer.
+	Unreachable string `json:"unreachable,omitempty"`
 
 	Ran       time.Time `json:"ran,omitzero"`        // wall time of a group's latest scheduled run
 	Automerge string    `json:"automerge,omitempty"` // the head of PullRequest, while it waits to be merged
@@ -111,21 +114,37 @@ func notices(v *state.View) (out []api.Notice) {
 	add := func(stack, id string, severity api.Severity, message string) {
 		out = append(out, api.Notice{Stack: stack, Severity: severity, Reason: state.Reason{ID: id, Message: message}})
 	}
+	failures, waiting := map[string]string{}, map[string][]string{} // by registry
 	for _, records := range []state.Records[record]{updates, promotions} {
 		for name, e := range records.All(v) {
 			_, name, _ = strings.Cut(name, "/")
-			if r := e.Value; r.Error != "" {
+			if r := e.Value; r.Error != "" && r.Unreachable != "" {
+				failures[r.Unreachable] = cmp.Or(failures[r.Unreachable], r.Error)
+				waiting[r.Unreachable] = append(waiting[r.Unreachable], name)
+			} else if r.Error != "" {
 				add(r.Stack, catalog.WritebackFailed, api.SeverityWarning, fmt.Sprintf("%s %s failed: %s", records, name, r.Error))
 			}
-			if r := e.Value; r.Unsigned != "" {
-				add(r.Stack, catalog.ImageAvailable, api.SeverityInfo, fmt.Sprintf("an update of %s waits: %s", name, r.Unsigned))
-			}
-			if r := e.Value; r.Available != "" {
-				add(r.Stack, catalog.ImageAvailable, api.SeverityInfo, fmt.Sprintf("%s can be updated to %s", name, r.Available))
+			for _, news := range e.Value.news(name) {
+				add(e.Value.Stack, catalog.ImageAvailable, api.SeverityInfo, news)
 			}
 		}
 	}
+	for _, host := range state.Keys(waiting) {
+		add("", catalog.WritebackFailed, api.SeverityWarning,
+			fmt.Sprintf("registry %s cannot be asked for updates of %s: %s", host, state.ListSome(waiting[host]), failures[host]))
+	}
 	return out
+}
+
+// news describes the newer images that a rule has found for a service.
+func (r *record) news(service string) (all []string) {
+	if r.Unsigned != "" {
+		all = append(all, fmt.Sprintf("an update of %s waits: %s", service, r.Unsigned))
+	}
+	if r.Available != "" && !r.IsRunning {
+		all = append(all, fmt.Sprintf("%s can be updated to %s", service, r.Available))
+	}
+	return all
 }
 
 // controller runs the rules of one kind.
@@ -152,6 +171,7 @@ type job struct {
 	mergedOnto   string               // the parent of the pull request that it merged last
 	behind       string               // the head that the forge refused, because it is not up to date
 	members      string               // identifies the updates of a group, as last handled
+	events       []state.Change       // to be written with the record
 }
 
 func (c *controller) run(ctx context.Context) error {
@@ -237,11 +257,13 @@ func (c *controller) advance(ctx context.Context, name string, advance step) err
 	if e, _ := c.records.Get(c.View(), name); manifest.Hash(e.Value) == manifest.Hash(j.record) {
 		return nil
 	}
-	return c.propose(ctx, c.records.Set(name, j.record))
+	changes := append(j.events, c.records.Set(name, j.record))
+	j.events = nil
+	return c.propose(ctx, changes...)
 }
 
-func (c *controller) propose(ctx context.Context, change state.Change) error {
-	_, err := c.Propose(ctx, state.Command{Actor: "leader", Items: []state.Item{{change}}})
+func (c *controller) propose(ctx context.Context, changes ...state.Change) error {
+	_, err := c.Propose(ctx, state.Command{Actor: "leader", Items: []state.Item{changes}})
 	return err
 }
 
