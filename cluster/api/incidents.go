@@ -73,12 +73,12 @@ func incidentsOf(_ context.Context, r Reader, q IncidentQuery) (IncidentList, er
 // groupByCause puts each effect beneath its nearest cause. One that began much earlier or ended much later stands alone.
 func groupByCause(entries []journal.Entry, now time.Time) (all []Incident) {
 	const lag = 5 * time.Minute
-	depth := func(e journal.Entry) int {
-		return len(strings.FieldsFunc(e.CausedBy, func(c rune) bool { return c == '/' }))
+	depth := func(e journal.Entry) int { // no cause, the cluster, "node NAME", and "STACK/SERVICE"
+		return min(1, len(e.CausedBy)) + strings.Count(e.CausedBy, " ") + 2*strings.Count(e.CausedBy, "/")
 	}
-	causesFirst := func(a, b journal.Entry) int { return depth(a) - depth(b) } // a node or the cluster precedes a service
+	causesFirst := func(a, b journal.Entry) int { return depth(a) - depth(b) }
 	for _, e := range slices.SortedStableFunc(slices.Values(entries), causesFirst) {
-		if e.Ended.IsZero() {
+		if e.Lasts() {
 			e.Seconds += int(max(0, now.Sub(e.Latest)).Seconds())
 		}
 		isCause := func(in Incident) bool {
@@ -89,7 +89,11 @@ func groupByCause(entries []journal.Entry, now time.Time) (all []Incident) {
 		}
 		cause := -1
 		for i, in := range all {
-			isAround := in.Began.Before(e.Began.Add(lag)) && !in.EndedBefore(cmp.Or(e.Ended, now).Add(-lag))
+			outlasts := lag
+			if in.Reason == catalog.ClusterStandstill {
+				outlasts += journal.PowerCutWindow
+			}
+			isAround := in.Began.Before(e.Began.Add(lag)) && !in.EndedBefore(cmp.Or(e.Ended, now).Add(-outlasts))
 			isNearest := cause < 0 || distance(in) < distance(all[cause])
 			if isAround && isNearest && (isCause(in) || slices.ContainsFunc(in.Effects, isCause)) {
 				cause = i

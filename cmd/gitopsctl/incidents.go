@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -61,38 +62,69 @@ func (c *cli) writeIncident(ctx context.Context, label string, f *api.Incident, 
 	if f.Count > 1 {
 		length = fmt.Sprintf("%d times, %s in all", f.Count, length)
 	}
-	end := "and not over"
-	if !f.Ended.IsZero() {
-		end = "until " + c.clockTime(f.Ended)
+	if f.Crashes > 1 {
+		length += " without service, after " + fmt.Sprint(f.Crashes, " crashes")
 	}
 	out := c.textReport()
 	out.Headline(report.Bold, label, report.Reason(state.Reason{ID: f.Reason, Message: f.Title}))
 	if !f.Ended.Equal(f.Began) {
-		out.Details(report.Detail{Label: "lasted", Text: length + ", " + end + report.Margin(manifest.Duration(margin))})
+		out.Details(report.Detail{Label: "lasted", Text: length + ", " + c.describeEnd(f.Ended) + report.Margin(manifest.Duration(margin))})
+	}
+	for i := 0; i < len(f.Outages) && f.Count > 1; i++ {
+		out.Details(report.Detail{Label: "outage", Text: c.clockTime(f.Outages[i].Began) + ", " + c.describeEnd(f.Outages[i].Ended)})
 	}
 	out.Details(report.Details(api.Concern{Title: f.Title, Cause: f.Cause, Commit: f.Commit})...)
 	delivery := f.Delivery
-	if isPending := delivery == "too short" && f.Ended.IsZero(); isPending {
-		delivery += " so far"
+	switch {
+	case delivery == "too short" && f.Ended.IsZero():
+		delivery = "not sent yet"
+	case delivery == "too short":
+		delivery = "not sent, because it ended within the delay"
 	}
 	out.Details(report.Detail{Label: "alert", Text: delivery})
+	if withLogs {
+		c.writeIncidentLogs(ctx, f)
+	}
+}
+
+func (c *cli) describeEnd(ended time.Time) string {
+	if ended.IsZero() {
+		return "and not over"
+	}
+	return "until " + c.clockTime(ended)
+}
+
+// writeIncidentLogs prints the last lines that each task of the service wrote during an incident.
+func (c *cli) writeIncidentLogs(ctx context.Context, f *api.Incident) {
 	_, service, _ := strings.Cut(f.Subject, "/")
-	if !withLogs || f.Task+service == "" {
+	if f.Task+service == "" {
 		return
 	}
 	const lines = 20
-	q := api.LogQuery{Stack: f.Stack, Service: service, Task: f.Task, Since: f.Began.Add(-margin - time.Minute), Tail: lines}
+	q := api.LogQuery{Stack: f.Stack, Service: service, Tail: lines}
+	q.Since = f.Began.Add(-time.Duration(f.MarginSeconds)*time.Second - time.Minute)
 	if !f.Ended.IsZero() {
 		q.Until = f.Ended.Add(time.Second)
 	}
-	problem := "no longer kept, or none were written"
-	err := c.daemon().Logs(ctx, q, func(l api.LogLine) error {
-		problem = ""
-		_, err := fmt.Fprintf(c.out, "    %s | %s\n", c.clockTime(l.Time), report.CleanLine(string(l.Text)))
-		return err
-	})
-	if err != nil && api.KindOf(err) != api.NotFound {
-		problem = err.Error()
+	out, hasLines := c.textReport(), map[string]bool{}
+	read := func() {
+		err := c.daemon().Logs(ctx, q, func(l api.LogLine) error {
+			hasLines[l.Task] = true
+			task := strings.TrimPrefix(l.Task, f.Stack+"/")
+			_, err := fmt.Fprintf(c.out, "    %s %s | %s\n", c.clockTime(l.Time), task, report.CleanLine(string(l.Text)))
+			return err
+		})
+		if err != nil && api.KindOf(err) != api.NotFound {
+			out.Details(report.Detail{Label: "logs", Text: err.Error()})
+		}
 	}
-	out.Details(report.Detail{Label: "logs", Text: problem})
+	if service != "" {
+		read()
+	}
+	if q.Task = f.Task; q.Task != "" && !hasLines[q.Task] { // its service may be another one, or gone
+		read()
+	}
+	if len(hasLines) == 0 || f.Task != "" && !hasLines[f.Task] {
+		out.Details(report.Detail{Label: "logs", Text: "those of " + cmp.Or(f.Task, f.Subject) + " are no longer kept, or none were written"})
+	}
 }

@@ -34,13 +34,17 @@ func (nightLogs) Logs(_ context.Context, q api.LogQuery, line func(api.LogLine) 
 	return nil
 }
 
-// serveNight returns the socket of a daemon with the records that log format 14 stores.
+// serveNight returns the socket of a daemon with the records that log format 14 stores, and one with single outages.
 func serveNight(t *testing.T) string {
 	item := state.Item{state.Set("notes", state.Stack{Name: "notes"}), state.Set("wiki", state.Stack{Name: "wiki"})}
 	for key, data := range map[string]string{
 		"notes/a": `{"id":"a","kind":"service","subject":"notes/app","reason":"task.exited","severity":"critical","stack":"notes",
 			"task":"notes/app.1.1","title":"notes/app is down","cause":"exited with code 1","commit":"8d641cd1aa","count":9,
 			"began":"2026-01-02T19:41:46Z","ended":"2026-01-02T19:46:24Z","seconds":278,"delivery":"sent"}`,
+		"notes/d": `{"id":"d","kind":"service","subject":"notes/db","reason":"task.exited","severity":"error","stack":"notes",
+			"title":"notes/db is failing","cause":"exited with code 4","count":2,"crashes":3,"seconds":3,"delivery":"too short",
+			"began":"2026-01-02T19:51:00Z","ended":"2026-01-02T19:51:22Z","outages":[
+			{"began":"2026-01-02T19:51:00Z","ended":"2026-01-02T19:51:01Z"},{"began":"2026-01-02T19:51:20Z","ended":"2026-01-02T19:51:22Z"}]}`,
 		"/b": `{"id":"b","kind":"node","subject":"node n2","reason":"node.gone","severity":"critical","count":1,
 			"title":"node n2 is unreachable","began":"2026-01-02T20:00:00Z","latest":"2026-01-02T20:00:00Z","delivery":"queued"}`,
 		"wiki/c": `{"id":"c","kind":"service","subject":"wiki/web","reason":"route.errors","severity":"critical","stack":"wiki",

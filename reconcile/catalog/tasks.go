@@ -99,7 +99,7 @@ var taskRows = map[string]Row{
 	DriftPaused:                {Alert: Usual},
 	IdentityFailed:             {Alert: Usual},
 	IdentityUnavailable:        {Alert: Usual},
-	ImageAvailable:             {Alert: Usual, Repeats: true, Class: ClassNews},
+	ImageAvailable:             {Alert: Silent},
 	ImageDenied:                {Alert: Usual, Repeats: true},
 	ImageEarlierDigest:         {Alert: Usual, Repeats: true},
 	ImageFailed:                {Alert: Usual, Repeats: true},

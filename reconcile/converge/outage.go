@@ -31,6 +31,7 @@ func (p *taskPlanner) trackOutage(rep *state.Report) state.Outage {
 		o.Routine = o.Routine && (isStarting || p.hasDoneItsWork(rep))
 	case serves, !hasFailed:
 	case o.BeganUnix != 0 && isRelapse:
+		o.LatestUnix = max(o.EndedUnix, p.beginOutage(rep).BeganUnix)
 		o.EndedUnix = 0
 	default:
 		return p.beginOutage(rep)

@@ -24,9 +24,9 @@ func TestOutageSpansItsStreak(t *testing.T) {
 		want    state.Outage
 	}{
 		"first start":   {reports{1: {Phase: state.PhasePulling}, 5: up}, state.Outage{}},
-		"still down":    {reports{1: up, 10: down, 11: up, 12: down, 70: down}, state.Outage{BeganUnix: 10}},
-		"served again":  {reports{1: up, 10: down, 11: up, 12: down, 90: looping, 700: up}, state.Outage{BeganUnix: 10, EndedUnix: 90}},
-		"slow loop":     {reports{1: up, 10: down, 11: looping, 200: down}, state.Outage{BeganUnix: 10}},
+		"still down":    {reports{1: up, 10: down, 11: up, 12: down, 70: down}, state.Outage{BeganUnix: 10, LatestUnix: 12}},
+		"served again":  {reports{1: up, 10: down, 11: up, 12: down, 90: looping, 700: up}, state.Outage{BeganUnix: 10, LatestUnix: 12, EndedUnix: 90}},
+		"slow loop":     {reports{1: up, 10: down, 11: looping, 200: down}, state.Outage{BeganUnix: 10, LatestUnix: 200}},
 		"another crash": {reports{1: up, 10: down, 11: up, 200: down}, state.Outage{BeganUnix: 200}},
 		"joined":        {reports{1: up, 10: joined, 20: joined, 30: up}, state.Outage{BeganUnix: 10, EndedUnix: 30}},
 		"health check":  {reports{1: up, 10: sick, 20: down}, state.Outage{BeganUnix: 10, Margin: manifest.Duration(45 * time.Second)}},

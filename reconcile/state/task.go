@@ -180,6 +180,8 @@ type Report struct {
 type Outage struct {
 	BeganUnix int64 `json:"beganUnix" since:"14"`           // the first failure
 	EndedUnix int64 `json:"endedUnix,omitempty" since:"14"` // when it served again; zero until then
+	// LatestUnix is the last failure after which it had served, if that is not the first.
+	LatestUnix int64 `json:"latestUnix,omitempty" since:"15"`
 	// Margin is how much earlier it may have begun, because a health check must fail several times.
 	Margin manifest.Duration `json:"margin,omitzero" since:"14"`
 	// Routine marks the restart of a program that has done its work and exited with code 0, while nothing has failed.

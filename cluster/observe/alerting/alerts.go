@@ -34,6 +34,10 @@ type Alert struct {
 	CanBeBlip bool
 	// Site is the one that fails, if the concern is about that.
 	Site string
+	// Failed is the wall time of the latest failure of its task or run, if that is known. IsServing is set if that task
+	// serves again.
+	Failed    time.Time
+	IsServing bool
 
 	needs           []string // keys of services
 	hasStalledStack bool
@@ -132,9 +136,13 @@ func (s *Assessment) restate(c api.Concern) api.Concern {
 func (s *Assessment) newAlert(c api.Concern, rule Rule, findNeeds func(string) []string) Alert {
 	a := Alert{Concern: c, Rule: rule, Site: verdict.SiteOf(c)}
 	stack := s.stacks[c.Stack]
-	if c.Severity.AtLeast(api.SeverityError) && (c.Kind == api.ConcernService || c.Kind == api.ConcernDeployment) {
+	switch isOfStack := c.Kind == api.ConcernService || c.Kind == api.ConcernDeployment; {
+	case isOfStack && c.Severity.AtLeast(api.SeverityError):
 		s.addOutcome(&a)
+	case c.Kind == api.ConcernService && stack.isDeploying(): // it still serves, so the outcome can say it
+		a.Graces = append(a.Graces, Grace{s.now.Log, outcomeGrace})
 	}
+	s.addLastFailure(&a)
 	if len(rule.inhibitedBy) > 0 {
 		a.needs = slices.Concat(findNeeds(c.Subject), s.declaredNeeds(&c))
 	}
@@ -163,6 +171,7 @@ func (s *Assessment) addOutcome(a *Alert) {
 		ended = ended.Add(lag)
 	}
 	switch {
+	case a.IsStall && catalog.Lookup(a.Reason).Is(catalog.ClassNode): // it continues when the node is back
 	case a.hasStalledStack:
 		a.OutcomeUntil = stored.Value.Outcome.Ended.Add(MaxGap)
 	case cmp.Or(a.Reported, a.Since).After(ended): // it began afterward

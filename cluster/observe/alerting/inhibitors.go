@@ -14,10 +14,11 @@ import (
 // This file finds the ordinary events that explain a concern for a limited time.
 
 const (
-	// MaxGrace is the longest that anything but a sent alert or a command inhibits a concern.
+	// MaxGrace is the longest that anything but a sent alert, a command or a deployment inhibits a concern.
 	MaxGrace = 5 * time.Minute
 
 	restartGrace = 2 * time.Minute
+	outcomeGrace = 15 * time.Minute
 	commandGrace = time.Hour
 )
 

@@ -2,9 +2,12 @@ package notify
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/observe/alerting"
+	"github.com/gitopsd/gitopsd/cluster/status/journal"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -54,18 +57,84 @@ func (o *observation) addStandstills(v *state.View) {
 func standstillOf(v *state.View, e state.Event, at, saved time.Time) occurrence {
 	n := notification{Time: e.Time, Severity: api.NotifySeverityWarning, Reason: e.Reason.ID, Title: "the cluster had no leader"}
 	c := &api.Concern{Kind: api.ConcernCluster, Subject: "cluster", Cause: "nothing was watched; a power cut may have begun later"}
-	var booted []string
-	for _, node := range v.Nodes.All() {
-		if at.Sub(node.Value.Booted).Abs() < bootLag {
-			booted = append(booted, node.Value.Name)
-		}
-	}
-	if len(booted) > 0 {
+	if booted := bootedAround(v, at, journal.PowerCutWindow); len(bootedAround(v, at, bootLag)) > 0 {
 		c.Severity = api.SeverityCritical
 		n.Title = "node " + booted[0] + " was off"
-	}
-	if len(booted) > 1 {
-		n.Title = "nodes " + state.ListSome(booted) + " were off"
+		if len(booted) > 1 {
+			n.Title = "nodes " + state.ListSome(booted) + " were off"
+		}
 	}
 	return occurrence{notification: n, at: at, concern: c, length: e.Time.Sub(saved)}
+}
+
+// bootedAround returns the sorted names of the nodes that have booted for an election, or within some time after it.
+func bootedAround(v *state.View, election time.Time, within time.Duration) (names []string) {
+	for _, node := range v.Nodes.All() {
+		if after := node.Value.Booted.Sub(election); after > -bootLag && after < within {
+			names = append(names, node.Value.Name)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
+// extendPowerCut adds to the latest power cut the nodes that have returned since, and the services that ran only on them.
+func (r *recording) extendPowerCut() {
+	if len(r.standstills) == 0 {
+		return
+	}
+	cut := &r.standstills[len(r.standstills)-1]
+	if cut.concern.Severity != api.SeverityCritical || r.now.Log.Sub(cut.at) > journal.PowerCutWindow+outageInterval {
+		return
+	}
+	off, nodes := cut.Time.Add(-cut.length).UTC(), bootedAround(r.view, cut.at, journal.PowerCutWindow)
+	if at := slices.IndexFunc(r.entries, func(e journal.Entry) bool { return e.ID == cut.entryID(standstills) }); at >= 0 {
+		r.entries[at].Title = cut.Title
+		r.entries[at].Severity = api.SeverityCritical
+	}
+	for _, name := range nodes {
+		r.attribute("node "+name, off)
+	}
+	for key := range r.view.Services.All() {
+		if stack, wasOff := ranOnlyOn(r.view, key, nodes, cut.at); wasOff && !r.attribute(key, off) {
+			r.addAlert(newAlert(r.view, alerting.Alert{Concern: api.Concern{
+				Kind: api.ConcernService, Severity: api.SeverityCritical, Reason: catalog.TaskLost, CausedBy: bootCause, Since: cut.Time,
+				Subject: key, Stack: stack.Name, Source: stack.Source, Title: key + " is down", Cause: "its node was off",
+			}}), true)
+		}
+	}
+}
+
+// attribute makes the first error of a subject since a power cut its effect, and reports whether there is one.
+func (r *recording) attribute(subject string, off time.Time) bool {
+	for i := range slices.Backward(r.entries) {
+		if e := &r.entries[i]; e.Subject == subject && isError(e) && !e.EndedBefore(off.Add(time.Second)) {
+			if e.Began.After(off) {
+				e.CausedBy = bootCause
+				e.Backdate(off)
+			}
+			return true
+		}
+	}
+	return false
+}
+
+// ranOnlyOn reports whether a service had tasks that should run at a log time, and all were on some nodes or have
+// been lost since.
+func ranOnlyOn(v *state.View, service string, nodes []string, at time.Time) (stack state.Stack, ran bool) {
+	for id, t := range v.TasksOf(service) {
+		report, _ := v.Reports.Get(id)
+		isLater := t.Value.Made.After(at)
+		replacesLost := isLater && t.Value.Why.ID == catalog.TaskNodeGone
+		shouldRun := t.Value.Desired == state.DesiredRun && !report.Value.HasFinished() && !v.ServiceSpec(t.Value.Spec).Job()
+		if !shouldRun || isLater && !replacesLost {
+			continue
+		}
+		e, _ := v.Stacks.Get(t.Value.Stack)
+		wasOff := replacesLost || slices.Contains(nodes, v.NodeName(t.Value.Node))
+		if stack, ran = e.Value, true; !wasOff || api.IsPreviewSource(stack.Source) {
+			return stack, false
+		}
+	}
+	return stack, ran
 }

@@ -60,6 +60,7 @@ func (d Details) add(ctx context.Context, v *state.View, due []notification) []n
 		if ui != "" && v.Stacks.Ref(n.Stack) != nil {
 			n.URL = limitLink(ui + "/#/stacks/" + url.PathEscape(n.Stack))
 		}
+		n.Entry = ""
 		out[i] = n
 	}
 	return out

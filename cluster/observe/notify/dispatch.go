@@ -209,9 +209,13 @@ func (d *dispatcher) finishDelivery(ctx context.Context, r result) error {
 	if !isDone && next.Error == last.Value.Error {
 		return nil
 	}
+	result := delivered
+	if r.err != nil {
+		result = dropped
+	}
 	items := []state.Item{{deliveries.Set(name, next)}}
 	for key, e := range topics.Below(v, name+"/") {
-		if isDone && e.Value.acknowledge(r.to, r.batch, now) {
+		if isDone && e.Value.acknowledge(r.to, r.batch, result, now) {
 			items = append(items, state.Item{topics.Put(key, e.Version, e.Value)})
 		}
 	}

@@ -88,6 +88,9 @@ func (p *pass) advancePresent(in incident, a *alert) incident {
 		in.Origin = a.origin
 		in.Level = max(in.Level, a.level)
 	}
+	if a.IsStall && a.Kind == api.ConcernDeployment && p.hasSentOutage(a.Stack, announced) {
+		in.IsEffect = true // the stall outlasts its outage by a moment
+	}
 	if by := p.inhibitionOf(&in, a, hasReturned); by != notInhibited {
 		return in.inhibited(by)
 	}
@@ -193,6 +196,7 @@ func (p *pass) fire(in incident, a *alert) incident {
 	if !slices.Contains(in.Reasons, sent.Reason) && len(in.Reasons) < maxReasons {
 		in.Reasons = slices.Concat(in.Reasons, []string{sent.Reason})
 	}
+	sent.Entry = entryKey(sent.Severity, a.key.part, 0)
 	p.enqueue(a.key.subject, sent.notification)
 	return incident{
 		Origin: a.origin, Began: in.Began, Sent: &sent, SentAt: p.now.Log, Reasons: in.Reasons, Level: in.Level,
@@ -205,8 +209,11 @@ func (p *pass) advanceAbsent(key incidentKey, in incident) (next incident, hasEn
 	ending := p.EndingOf(in.Origin)
 	// A service that has so far crashed at once has recovered when it keeps running. A slow crash loop stays one outage.
 	mayRelapse := ending == alerting.MayRelapse && (!in.is(announced) || in.HasRelapsed)
-	hasEvidence := ending != alerting.Removed && ending != alerting.Unknown && !mayRelapse
+	hasEvidence := ending != alerting.Removed && ending != alerting.Unknown && !mayRelapse && !p.awaitsOutcome(&in)
 	in = in.vanished(p.now.Log, hasEvidence)
+	if hasEvidence && ending == alerting.Recovered && in.is(clearing) && p.endsWithOutcome(&in) {
+		return in, true
+	}
 	if !hasEvidence || !p.hasReached(in.Cleared.Add(p.clearFor(&in, ending))) {
 		return in, ending == alerting.Removed
 	}
@@ -234,6 +241,16 @@ func (p *pass) sendRecovery(subject string, in *incident) {
 	if in.Sent.Recovery == "" || in.Rule().IsPause && !isProgram {
 		return
 	}
+	n := p.recoveryOf(in)
+	p.enqueue(subject, n)
+	for _, reason := range in.Reasons {
+		if n.Reason = reason; isProgram && reason != in.Sent.Reason {
+			p.enqueue(subject, n)
+		}
+	}
+}
+
+func (p *pass) recoveryOf(in *incident) notification {
 	n := in.Sent.notification
 	n.Kind = kindRecovered
 	n.Severity = api.NotifySeverityInfo
@@ -254,12 +271,7 @@ func (p *pass) sendRecovery(subject string, in *incident) {
 			n.Message += " It runs the previous version."
 		}
 	}
-	p.enqueue(subject, n)
-	for _, reason := range in.Reasons {
-		if n.Reason = reason; isProgram && reason != in.Sent.Reason {
-			p.enqueue(subject, n)
-		}
-	}
+	return n
 }
 
 // blipPrefix starts the subject of a service's blips.
@@ -295,8 +307,9 @@ func (p *pass) advanceBlips(subject string) {
 	ending := p.EndingOf(alerting.Origin{Kind: api.ConcernService, Subject: service, Stack: stack})
 	switch {
 	case ending == alerting.Removed:
-		t = topic{Pending: t.Pending}
+		t = topic{Pending: t.Pending, Receipts: t.Receipts}
 	case t.Open == nil && len(t.Blips) >= alerting.MinBlips && p.to.accepts(n):
+		n.Entry = entryKey(n.Severity, "", 0)
 		t.Open = &problem{notification: n}
 		t.enqueue(subject, n, p.now)
 	case t.Open != nil && len(t.Blips) == 0 && ending != alerting.Unknown && ending != alerting.MayRelapse:

@@ -67,7 +67,7 @@ func replayWithNotices(t *testing.T, frames []sim.Frame, notices []api.Notice, s
 
 func countKinds(all []notification) (problems, recoveries int) {
 	for _, n := range all {
-		if n.Kind == kindRecovered {
+		if n.Kind == kindRecovered || n.Kind == kindDeployed && strings.Contains(n.Message, " is back after ") {
 			recoveries++
 		} else if n.Kind != kindDeployed {
 			problems++

@@ -108,7 +108,7 @@ func leadWithWorst(batch []notification) []notification {
 // urgency returns how loud a phone should be: 0 for routine news, 1 for a warning and 2 for an error.
 func (m message) urgency() (urgency int) {
 	for _, n := range m.Notifications {
-		if !n.isRequested() {
+		if !n.isRoutine() {
 			urgency = max(urgency, n.Severity.Rank())
 		}
 	}
@@ -118,10 +118,9 @@ func (m message) urgency() (urgency int) {
 // subject summarizes the message in one line.
 func (m message) subject() string {
 	subject := "[" + m.origin() + "] " + m.mostSevere().Title
-	isRoutine := func(n notification) bool { return n.Severity == api.NotifySeverityInfo }
 	switch more := len(m.Notifications) - 1; {
 	case more == 0:
-	case len(slices.DeleteFunc(slices.Clone(m.Notifications), isRoutine)) == 1: // the others are no such problems
+	case len(slices.DeleteFunc(slices.Clone(m.Notifications), notification.isRoutine)) == 1: // the others are no such problems
 		subject += fmt.Sprintf(" (and %d routine)", more)
 	default:
 		subject += fmt.Sprintf(" (and %d more)", more)

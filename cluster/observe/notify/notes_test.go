@@ -38,7 +38,7 @@ func TestNotesAreNotSent(t *testing.T) {
 		{"job.image-missing", api.SeverityWarning, true},
 		{"process.no-service", api.SeverityInfo, false},
 		{"source.local", api.SeverityInfo, false},
-		{"image.available", api.SeverityInfo, true},
+		{"image.available", api.SeverityInfo, false}, // its event is sent
 		{"volume.data-missing", api.SeverityInfo, true},
 		{"from-a.newer-node", api.SeverityInfo, true},
 	} {

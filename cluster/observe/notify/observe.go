@@ -28,10 +28,13 @@ type observation struct {
 	crashes     []*alert
 	standstills []occurrence // also the short ones, which have no sequence
 	byKey       map[incidentKey]*alert
-	byCause     map[string][]*alert     // a cause and its effects, by the subject of its concern
-	occurrences map[string][]occurrence // by subject, such as "deploy/shop"; oldest first
-	rollbacks   map[string]time.Time    // when each stack that runs its previous version went back to it
-	isDeploying map[string]bool         // by commit
+	byCause     map[string][]*alert                   // a cause and its effects, by the subject of its concern
+	occurrences map[string][]occurrence               // by subject, such as "deploy/shop"; oldest first
+	outcomes    []occurrence                          // of all stacks
+	accepted    map[string]string                     // the commit of each source, by its subject
+	crashEvents map[string][]state.Entry[state.Event] // by service; oldest first
+	rollbacks   map[string]time.Time                  // when each stack that runs its previous version went back to it
+	isDeploying map[string]bool                       // by commit
 }
 
 // occurrence is reported once.
@@ -49,8 +52,13 @@ func observe(v *state.View, e api.Evidence, logTime time.Time) *observation {
 	o := &observation{
 		now:   plan.Now{Log: logTime, Wall: e.Now},
 		byKey: map[incidentKey]*alert{}, byCause: map[string][]*alert{}, occurrences: map[string][]occurrence{},
-		rollbacks: map[string]time.Time{}, isDeploying: map[string]bool{},
+		rollbacks: map[string]time.Time{}, isDeploying: map[string]bool{}, accepted: map[string]string{},
+		crashEvents: map[string][]state.Entry[state.Event]{},
 	}
+	for name, source := range v.Sources.All() {
+		o.accepted["source "+name] = source.Value.Accepted.Commit
+	}
+	requests := recentRequests(v)
 	o.Assessment = alerting.Assess(v, e, o.now)
 	for i := range e.Stacks {
 		status := &e.Stacks[i]
@@ -59,7 +67,8 @@ func observe(v *state.View, e api.Evidence, logTime time.Time) *observation {
 		}
 		stack, _ := v.Stacks.Get(status.Name)
 		result := o.Verdicts[i]
-		o.occurrences["deploy/"+status.Name] = outcomes(v, stack.Value, result)
+		o.occurrences[deployPrefix+status.Name] = outcomes(v, stack.Value, result, requests...)
+		o.outcomes = append(o.outcomes, o.occurrences[deployPrefix+status.Name]...)
 		if result.End == api.EndRolledBack && result.StillNew == "" {
 			o.rollbacks[status.Name] = status.Outcome.Ended
 		}
@@ -104,7 +113,7 @@ func describe(kind string, severity api.NotifySeverity, stack, title string, why
 	}
 }
 
-func outcomes(v *state.View, s state.Stack, result api.Verdict) (list []occurrence) {
+func outcomes(v *state.View, s state.Stack, result api.Verdict, requests ...state.Entry[state.Event]) (list []occurrence) {
 	var previous, deployed api.Deployment
 	for i, o := range slices.Backward(api.DeploymentsOf(s)) {
 		var n notification
@@ -141,6 +150,9 @@ func outcomes(v *state.View, s state.Stack, result api.Verdict) (list []occurren
 		if n.Kind != "" && !o.Ended.IsZero() {
 			if p.Change == "" { // otherwise the commit and its author have no part in it
 				n.Commit = o.Revision.Commit
+			}
+			if user := requesterOf(requests, s.Name, &o.Outcome); user != "" {
+				n.Message += "\nRequested by " + toLine(user, maxAuthor) + "."
 			}
 			identity := "" // a deployment that stalls later and recovers ends a second time
 			if n.Kind == kindDeployed && !o.Started.IsZero() {
@@ -207,7 +219,7 @@ func summarizeDeployment(v *state.View, before, after api.Deployment) string {
 	return fmt.Sprintf("Updated %s in %s.", strings.Join(changed, ", "), took)
 }
 
-// addEvents adds what leaves no other trace: corrected drift, removed stacks and deleted volumes.
+// addEvents adds what leaves no other trace: corrected drift, new images, crashes, removed stacks and deleted volumes.
 func (o *observation) addEvents(v *state.View) {
 	isPreview := map[string]bool{}
 	lastPrune := map[string]uint64{} // a stack has an event when its removal starts, and one when it ends
@@ -235,6 +247,12 @@ func (o *observation) addEvents(v *state.View) {
 		case event.Kind == api.EventSecurity && event.Stack != "":
 			title := titleOf(state.ServiceKey(event.Stack, event.Service), event.Reason)
 			n = describe(kindSecurity, api.NotifySeverityWarning, event.Stack, title, event.Reason)
+		case event.Reason.ID == catalog.ImageAvailable:
+			n = describe(kindNotice, api.NotifySeverityWarning, event.Stack, titleOf(event.Stack, event.Reason), event.Reason)
+		case (event.Kind == converge.EventRestart || event.Kind == converge.EventFail) && event.Reason.Is(catalog.ClassCrash):
+			key := state.ServiceKey(event.Stack, event.Service)
+			o.crashEvents[key] = append(o.crashEvents[key], e)
+			continue
 		case event.Reason.ID == api.ReasonPolicyLoosened:
 			n = describe(kindSecurity, api.NotifySeverityInfo, "", "the policy was loosened", event.Reason)
 		case isRemoval && event.Reason.ID == worker.ReasonVolumeRemoved:

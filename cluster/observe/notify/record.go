@@ -24,18 +24,13 @@ const (
 	recordPause    = 5 * time.Second
 	outageInterval = 15 * time.Second // an outage can end without a log entry
 	reopenWindow   = 10 * time.Minute
+	briefOutage    = 10 * time.Second // a service that always returns within it is failing, and not down
 	maxOfStack     = 50
 	maxOfCluster   = 200           // incidents without a stack
 	maxSpans       = 200           // of a site
 	standstills    = "standstill/" // the subject of their notifications
 	bootCause      = "cluster"     // the subject of a standstill, which explains the faults after a boot
-
-	unaddressed, filtered, tooShort, inhibited = "no destination", "filtered", "too short", "explained by another"
-	dropped, queued, delivered                 = "dropped", "queued", "sent"
 )
-
-// deliveryOrder ranks the deliveries of an incident. Among several destinations, the last one counts.
-var deliveryOrder = []string{unaddressed, filtered, tooShort, inhibited, dropped, queued, delivered}
 
 func (n notifier) record(ctx context.Context, leader control.Leader) error {
 	work := periodic.Work{Name: "incidents", Log: leader, WakesOn: periodic.AnyChange, Pause: recordPause}
@@ -70,6 +65,7 @@ func Record(stored, v *state.View, e api.Evidence, logTime time.Time) ([]state.I
 	for _, a := range slices.Concat(r.alerts, r.crashes, flappingAlerts(v)) {
 		r.addAlert(a, slices.Contains(r.crashes, a))
 	}
+	r.extendPowerCut()
 	for i := range r.entries {
 		r.advance(&r.entries[i])
 	}
@@ -99,8 +95,9 @@ func entryOf(key incidentKey, c api.Concern, n notification) journal.Entry {
 
 // addOccurrence records a recent rollback or standstill, or a warning that is sent once.
 func (r *recording) addOccurrence(subject string, o *occurrence) {
-	id := o.Stack + "/" + shortHash(fmt.Sprint(subject, o.at.UnixNano(), o.sequence))
-	isNews := o.Severity != api.NotifySeverityInfo && o.Kind != kindDeployed && r.now.Log.Sub(o.at) < reopenWindow
+	id := o.entryID(subject)
+	isFault := o.Severity != api.NotifySeverityInfo && o.Kind != kindDeployed && o.Reason != catalog.ImageAvailable
+	isNews := isFault && r.now.Log.Sub(o.at) < reopenWindow
 	if !isNews || slices.ContainsFunc(r.entries, func(e journal.Entry) bool { return e.ID == id }) {
 		return
 	}
@@ -119,6 +116,10 @@ func (r *recording) addOccurrence(subject string, o *occurrence) {
 	}
 }
 
+func (o *occurrence) entryID(subject string) string {
+	return o.Stack + "/" + shortHash(fmt.Sprint(subject, o.at.UnixNano(), o.sequence))
+}
+
 // flappingAlerts returns the warnings of repeated blips, which only the topics know.
 func flappingAlerts(v *state.View) (all []*alert) {
 	for name, t := range topics.All(v) {
@@ -131,7 +132,7 @@ func flappingAlerts(v *state.View) (all []*alert) {
 }
 
 // addAlert records an error, a crash that may be over, or a warning that is sent.
-func (r *recording) addAlert(a *alert, isCrash bool) {
+func (r *recording) addAlert(a *alert, mayBeOver bool) {
 	next := entryOf(a.key, a.Concern, a.problem.notification)
 	isSame := func(e journal.Entry) bool {
 		return incidentKey{e.Topic, e.Part} == a.key && isError(&e) == isError(&next)
@@ -140,54 +141,72 @@ func (r *recording) addAlert(a *alert, isCrash bool) {
 	if at := slices.IndexFunc(r.entries, isSame); at >= 0 {
 		e = &r.entries[at]
 	}
-	isServing := a.Reason == catalog.TaskOOM && a.Severity != api.SeverityCritical // the concern outlasts the kill
-	isOver := isCrash || isServing
+	isServing := a.IsServing || a.Reason == catalog.TaskOOM && a.Severity != api.SeverityCritical // the concern outlasts the kill
+	isOver := mayBeOver || isServing
 	next.CausedBy = r.causeOf(a)
 	began, isCovered := r.startOf(a, e, next.CausedBy)
 	wasOpen := e.ID != "" && e.Ended.IsZero()
+	isMilder := wasOpen && !next.Severity.AtLeast(e.Severity)
+	isNew := false
 	switch {
 	case wasOpen && next.CausedBy == bootCause && e.CausedBy != bootCause: // a later boot does not explain it
-		r.present[e.ID] = r.present[e.ID] || !isOver
+		r.present[e.ID] = r.present[e.ID] || !isOver && e.Lasts()
 		return
-	case wasOpen, isServing && isCovered && e.Reason == a.Reason:
+	case e.Lasts() && !e.Severity.AtLeast(next.Severity): // it has served in part so far
+		e.Restart(r.now.Wall)
+	case e.Lasts(), isMilder && !isOver, isOver && isCovered && (wasOpen || isServing && e.Reason == a.Reason):
 	case isOver && isCovered, a.Inherited, !isError(&next) && !hasFired(r.deliveryOf(&next, r.now.Log)):
 		return
-	case r.isIntended(a, began):
+	case !wasOpen && r.isIntended(a, began):
 		r.interval = outageInterval
 		return
-	case r.continues(e, &next, began):
-		e.Count++
-		e.Latest = began
-		e.Ended = time.Time{}
+	case wasOpen, r.continues(e, &next, began):
+		isNew = true
+		e.Begin(began)
 	default:
 		r.entries = append([]journal.Entry{next}, r.entries...)
 		e = &r.entries[0]
 		e.ID = e.Stack + "/" + shortHash(fmt.Sprint(a.key, next.Severity, began.UnixNano()))
 		e.Began = began
-		e.Latest = began
+		e.Restart(began)
 	}
-	refine(e, &next, a, wasOpen)
-	r.present[e.ID] = r.present[e.ID] || !isOver
+	r.refine(e, &next, a, isNew && !mayBeOver)
+	r.present[e.ID] = r.present[e.ID] || !isOver && !isMilder
 }
 
 // startOf returns when the fault of an alert began, and whether the last entry of its subject has that start already.
-func (r *recording) startOf(a *alert, last *journal.Entry, cause string) (began time.Time, isCovered bool) {
+func (r *recording) startOf(a *alert, e *journal.Entry, cause string) (began time.Time, isCovered bool) {
+	ended := e.Last().Ended
+	covers := func(at time.Time) bool { return at.Before(ended.Add(time.Second)) }
 	began = cmp.Or(a.Since.UTC(), r.now.Wall)
-	isCovered = began.Before(last.Ended.Add(time.Second))                // a streak of failures has one start
-	if isCovered || began.After(r.now.Wall) || began.Equal(a.Reported) { // a lost task's last report may be days old
+	isExact := !a.Failed.IsZero() && (covers(began) || a.Failed.Before(began)) // a streak of failures has one Since
+	if isExact {
+		began = a.Failed
+	}
+	switch isCovered = covers(began); {
+	case isCovered && isExact: // it is the same failure
+		began = ended
+	case isCovered, began.After(r.now.Wall), !isExact && began.Equal(a.Reported): // a lost task's last report may be days old
 		began = r.now.Wall
 	}
 	if cause == bootCause {
-		began = later(r.offSince(began), last.Ended)
+		began = later(r.offSince(began), ended)
 	}
 	return began, isCovered
 }
 
-// refine gives an entry what a later alert knows better.
-func refine(e, next *journal.Entry, a *alert, wasOpen bool) {
-	isClearer := !a.IsWaiting() && (!wasOpen || catalog.Lookup(e.Reason).Is(catalog.ClassWaiting))
-	if isClearer && e.Severity == next.Severity || !e.Severity.AtLeast(next.Severity) {
+// refine gives an entry the title of its worst alert, and the cause of its latest.
+func (r *recording) refine(e, next *journal.Entry, a *alert, isNewOutage bool) {
+	if report, _ := r.view.Reports.Get(a.Task); a.IsCrash() && !a.Failed.IsZero() && report.Value.Ended.ID == a.Reason {
+		next.Cause = toLine(report.Value.Ended.Message, maxText/2) // without the counts and plans of that moment
+	}
+	isClearer := !a.IsWaiting() && (isNewOutage || catalog.Lookup(e.Reason).Is(catalog.ClassWaiting))
+	switch {
+	case isClearer && e.Severity == next.Severity, !e.Severity.AtLeast(next.Severity):
 		e.Description = next.Description
+	case !a.IsWaiting() && (isClearer || a.IsCrash() || e.Reason != next.Reason):
+		e.Reason, e.Cause, e.Task = next.Reason, next.Cause, next.Task
+		e.Commit = cmp.Or(next.Commit, e.Commit)
 	}
 	if a.Margin > 0 && e.Count == 1 { // a site check knows better than the errors that came before it
 		e.MarginSeconds = max(e.MarginSeconds, int((e.Began.Sub(a.Since) + a.Margin.Std()).Seconds()))
@@ -257,74 +276,60 @@ func (r *recording) isIntended(a *alert, began time.Time) bool {
 
 // advance updates the delivery of an entry, ends it once its concern has gone, and stores what has changed.
 func (r *recording) advance(e *journal.Entry) {
-	if _, isReported := r.present[e.ID]; isReported || e.Ended.IsZero() || e.Delivery == queued {
+	_, isReported := r.present[e.ID]
+	isOfService := e.Kind == api.ConcernService && isError(e)
+	if isReported || e.Ended.IsZero() || e.Delivery == queued {
 		e.Delivery = r.deliveryOf(e, r.now.Log)
 	}
-	if e.Ended.IsZero() && !r.present[e.ID] {
-		r.end(e)
+	if isOfService && (isReported || e.Ended.IsZero()) {
+		r.countCrashes(e)
+	}
+	if e.Lasts() && !r.present[e.ID] {
+		r.endOutage(e, isOfService)
+	}
+	if isStillFailing := isOfService && r.IsFailing(e.Subject); e.Ended.IsZero() && !isStillFailing {
+		e.Ended = e.Last().Ended
 	}
 	if e.Ended.IsZero() && isError(e) && e.Kind != api.ConcernDeployment && e.Kind != api.ConcernSource {
 		r.interval = outageInterval
 	}
-	if stored, _ := journal.Entries.Get(r.stored, e.ID); stored.Value != *e {
+	if !journal.Entries.Has(r.stored, e.ID, *e) {
 		r.items = append(r.items, state.Item{journal.Entries.Set(e.ID, *e)})
 	}
 }
 
-// end leaves an entry open while a service that should run has yet to serve.
-func (r *recording) end(e *journal.Entry) {
+// countCrashes adds those that an entry has not counted yet.
+func (r *recording) countCrashes(e *journal.Entry) {
+	for _, event := range r.crashEvents[e.Subject] {
+		if event.Version > e.Counted && !event.Value.Time.Before(e.Began.Add(-time.Second)) {
+			e.Crashes++
+			e.Counted = event.Version
+		}
+	}
+}
+
+// endOutage leaves the last outage open while a service that should run has yet to serve.
+func (r *recording) endOutage(e *journal.Entry, isOfService bool) {
 	origin := alerting.Origin{Kind: e.Kind, Subject: e.Subject, Reason: e.Reason, Stack: e.Stack}
 	served := r.ServedAgain(origin, e.Latest.Truncate(time.Second))
 	svc, exists := r.view.Services.Get(e.Subject)
-	shouldServe := e.Kind == api.ConcernService && isError(e) && exists && svc.Value.Hold != state.HoldStopped
-	if shouldServe && served.IsZero() && r.EndingOf(origin) == alerting.Unknown {
+	shouldServe := isOfService && exists && !r.IsMeantToStop(e.Subject)
+	listened, isOpening := r.ListenedAt(origin)
+	if shouldServe && (isOpening || served.IsZero() && (svc.Value.Hold != "" || r.EndingOf(origin) == alerting.Unknown)) {
 		return
 	}
 	if !shouldServe || served.IsZero() {
 		served = r.now.Wall
 	}
-	e.Ended = later(e.Latest, served)
-	e.Seconds += int(e.Ended.Sub(e.Latest).Round(time.Second).Seconds())
-}
-
-func hasFired(delivery string) bool {
-	return slices.Contains([]string{dropped, queued, delivered}, delivery)
-}
-
-// deliveryOf returns the best result among the destinations that existed at a log time.
-func (r *recording) deliveryOf(e *journal.Entry, at time.Time) string {
-	n := notification{Stack: e.Stack, Severity: api.NotifySeverityWarning}
-	if isError(e) {
-		n.Severity = api.NotifySeverityError
+	if r.now.Wall.Sub(listened) < 2*recordPause { // an older one is about something else
+		served = later(served, listened)
 	}
-	best := unaddressed
-	if e.Delivery != queued {
-		best = cmp.Or(e.Delivery, best)
+	e.End(served)
+	isLong := func(s journal.Span) bool { return s.Ended.Sub(s.Began) > briefOutage }
+	if returnsAtOnce := !slices.ContainsFunc(e.Outages, isLong); returnsAtOnce && e.Crashes > 1 {
+		e.Title = e.Subject + " is failing"
+		e.Severity = api.SeverityError
 	}
-	for name, to := range destinations.All(r.view) {
-		t, _ := topics.Get(r.view, name+"/"+e.Topic)
-		last, _ := deliveries.Get(r.view, name)
-		in := t.Value.Incidents[e.Part]
-		isFiring := in.Sent != nil && in.Sent.Severity == n.Severity || e.Reason == alerting.ReasonFlapping && t.Value.Open != nil
-		wasQueued := isFiring || e.Sequence > 0 || e.Delivery == queued && in.Pending.IsZero()
-		result := tooShort
-		switch {
-		case to.Value.Type == api.NotifyHeartbeat, to.Value.Since.After(at):
-			continue
-		case !to.Value.accepts(n):
-			result = filtered
-		case wasQueued && (len(t.Value.Pending) > 0 || e.Sequence > t.Value.Sequence):
-			result = queued
-		case wasQueued && last.Value.Error != "" && last.Value.LastSent.Before(e.Began):
-			result = dropped
-		case wasQueued:
-			result = delivered
-		case in.IsEffect:
-			result = inhibited
-		}
-		best = deliveryOrder[max(slices.Index(deliveryOrder, best), slices.Index(deliveryOrder, result))]
-	}
-	return best
 }
 
 // trim removes old entries, if the pass writes anyway. It returns until when the record of each stack is incomplete.
@@ -336,7 +341,7 @@ func (r *recording) trim(oldest time.Time) map[string]time.Time {
 		if len(r.items) == 0 || e.Ended.IsZero() || hasRoom && !e.EndedBefore(oldest) {
 			continue
 		}
-		if stored, _ := journal.Entries.Get(r.stored, e.ID); stored.Value == e { // else this pass writes it
+		if stored, _ := journal.Entries.Get(r.stored, e.ID); journal.Entries.Has(r.stored, e.ID, e) { // else this pass writes it
 			r.items = append(r.items, state.Item{journal.Entries.Delete(e.ID, stored.Version)})
 			lost[e.Stack] = later(lost[e.Stack], e.Ended)
 		}

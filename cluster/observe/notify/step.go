@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/observe/alerting"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -28,7 +29,7 @@ func Step(before Progress, to api.NotifySettings, v *state.View, e api.Evidence,
 	p := advance(before.topics, destination{NotifySettings: to}, observe(v, e, logTime))
 	due := p.due()
 	for subject, t := range p.topics {
-		t.acknowledge(p.to, due, p.now)
+		t.acknowledge(p.to, due, delivered, p.now)
 		p.topics[subject] = t
 	}
 	return Progress{p.topics}, manifest.Canonical(due), p.wait
@@ -48,6 +49,11 @@ func advance(stored map[string]topic, to destination, o *observation) *pass {
 	for subject, t := range stored {
 		p.topics[subject] = t.current(o.now)
 	}
+	for subject, all := range o.occurrences {
+		t := p.topics[subject]
+		t.trackOccurrences(to, subject, all, o.now)
+		p.topics[subject] = t
+	}
 	for _, subject := range state.Keys(stored) {
 		p.adoptOpenProblem(subject)
 		p.clearIncidents(subject)
@@ -59,11 +65,6 @@ func advance(stored map[string]topic, to destination, o *observation) *pass {
 	}
 	for _, a := range o.crashes {
 		p.noteCrash(a)
-	}
-	for subject, all := range o.occurrences {
-		t := p.topics[subject]
-		t.trackOccurrences(to, subject, all, o.now)
-		p.topics[subject] = t
 	}
 	for _, subject := range state.Keys(p.topics) {
 		p.finishTopic(subject)
@@ -144,15 +145,28 @@ func (p *pass) due() (due []notification) {
 
 func (p *pass) awaitsCommit(n notification) bool {
 	isSuccess := n.Kind == kindDeployed && n.Severity == api.NotifySeverityInfo
-	canShare := isSuccess && p.to.Type != api.NotifyWebhook && p.isDeploying[n.Commit]
 	age := p.now.Wall.Sub(n.Time).Abs() // the clock of an earlier leader may have been ahead
-	return canShare && !p.hasReached(p.now.Log.Add(commitWait-age))
+	switch {
+	case !isSuccess || p.to.Type == api.NotifyWebhook:
+		return false
+	case p.hasSentOutage(n.Stack, clearing): // it is about to say that this is over
+		return !p.hasReached(p.now.Log.Add(alerting.MaxGap - age))
+	}
+	return p.isDeploying[n.Commit] && !p.hasReached(p.now.Log.Add(commitWait-age))
 }
 
 // current returns a copy of a stored topic, without what has expired.
 func (t topic) current(now plan.Now) topic {
 	isExpired := func(n notification) bool { return now.Wall.Sub(n.Time) > retention }
+	for i := range t.Pending {
+		if isExpired(t.Pending[i]) {
+			t.addReceipt(&t.Pending[i], dropped, now)
+		}
+	}
 	t.Pending = slices.DeleteFunc(slices.Clone(t.Pending), isExpired)
+	if t.Receipts = maps.Clone(t.Receipts); len(t.Incidents) == 0 && t.Open == nil {
+		maps.DeleteFunc(t.Receipts, func(_ string, r receipt) bool { return now.Log.Sub(r.At) > reopenWindow })
+	}
 	t.Incidents = maps.Clone(t.Incidents)
 	t.formerFields = formerFields{}
 	if isOfProblem := t.Sequence == 0; isOfProblem || !now.Log.Before(t.QuietUntil) {

@@ -55,6 +55,8 @@ type notification struct {
 	Task     string             `json:"task,omitempty" since:"11"` // that has failed
 	IsDown   bool               `json:"down,omitempty" since:"14"` // it is about a complete outage
 	Count    int                `json:"count"`                     // of grouped changes; this is the latest
+	// Entry is the [entryKey] of its incident. No receiver gets it.
+	Entry string `json:"entry,omitempty" since:"15"`
 
 	// These are added for each delivery; see Details.
 	Subject   string   `json:"commitSubject,omitempty"`
@@ -64,9 +66,10 @@ type notification struct {
 	LogLines  []string `json:"logLines,omitempty" since:"11"`
 }
 
-// isRequested reports whether a notification only confirms that a user has aborted a rollout.
-func (n notification) isRequested() bool {
-	return n.Kind == kindRolledBack && n.Reason == catalog.RolloutAborted
+// isRoutine reports whether a notification needs no attention, even if it passes a filter for warnings.
+func (n notification) isRoutine() bool {
+	isRequested := n.Kind == kindRolledBack && n.Reason == catalog.RolloutAborted
+	return isRequested || n.Severity == api.NotifySeverityInfo || n.Reason == catalog.ImageAvailable
 }
 
 func (n notification) sanitized() notification {
@@ -98,13 +101,14 @@ type topic struct {
 	Last      string              `json:"last,omitempty"`                 // its identity, or the reason of the last blip
 	Pending   []notification      `json:"pending,omitempty"`              // not delivered yet
 	Outages   []string            `json:"outages,omitempty"`              // hashes of the services that Open covers
+	Receipts  map[string]receipt  `json:"receipts,omitempty" since:"15"`  // by [entryKey]
 	// QuietUntil is the log time until which further drift is grouped.
 	QuietUntil time.Time `json:"quietUntil,omitzero"`
 	formerFields
 }
 
 func (t topic) isEmpty() bool {
-	return t.Open == nil && t.Sequence == 0 && len(t.Pending)+len(t.Incidents)+len(t.Blips) == 0 && t.QuietUntil.IsZero()
+	return t.Open == nil && t.Sequence == 0 && len(t.Pending)+len(t.Incidents)+len(t.Blips)+len(t.Receipts) == 0 && t.QuietUntil.IsZero()
 }
 
 func (t *topic) trackOccurrences(d destination, subject string, all []occurrence, now plan.Now) {
@@ -113,6 +117,7 @@ func (t *topic) trackOccurrences(d destination, subject string, all []occurrence
 		if e.sequence > reported && e.at.After(d.Since) && d.accepts(e.notification) {
 			t.Sequence = max(t.Sequence, e.sequence)
 			if e.identity == "" || e.identity != t.Last {
+				e.Entry = entryKey(e.Severity, "", e.sequence)
 				t.enqueue(subject, e.notification, now)
 			}
 			t.Last = e.identity
@@ -146,10 +151,11 @@ func (t *topic) enqueue(subject string, n notification, now plan.Now) {
 	t.Pending = append(t.Pending, n.sanitized())
 }
 
-// acknowledge removes the delivered notifications, and reports whether the topic had any of them.
-func (t *topic) acknowledge(d destination, batch []notification, now plan.Now) (changed bool) {
+// acknowledge removes the notifications that have left the queue with a result, and reports whether the topic had any of them.
+func (t *topic) acknowledge(d destination, batch []notification, result string, now plan.Now) (changed bool) {
 	for _, sent := range batch {
 		if i := slices.IndexFunc(t.Pending, func(n notification) bool { return n.ID == sent.ID }); i >= 0 {
+			t.addReceipt(&t.Pending[i], result, now)
 			t.Pending, changed = slices.Delete(slices.Clone(t.Pending), i, i+1), true
 			if sent.Kind == kindDrift {
 				t.QuietUntil = now.Log.Add(d.window())

@@ -14,7 +14,10 @@ const (
 	Entries  state.Records[Entry]       = "incident"      // by ID, which is STACK/HASH; the stack may be empty
 	Coverage state.Records[WatchedSite] = "incident-site" // by STACK/SERVICE/URL
 
-	Retention = 30 * 24 * time.Hour // after the end of an incident
+	Retention  = 30 * 24 * time.Hour // after the end of an incident
+	MaxOutages = 20                  // of an incident
+	// PowerCutWindow is how long after the election a node may boot, and still count as part of a power cut.
+	PowerCutWindow = 10 * time.Minute
 )
 
 func init() { state.Declare(Entries, Coverage) }
@@ -42,7 +45,7 @@ type Description struct {
 	Commit   string              `json:"commit,omitempty"`
 }
 
-// Fault is something that was wrong, as it was at its worst.
+// Fault is something that was wrong. It has the title of its worst moment, and its latest cause.
 type Fault struct {
 	ID string `json:"id"`
 	Description
@@ -51,6 +54,9 @@ type Fault struct {
 	Count         int    `json:"count"`                   // of its occurrences within the span
 	Seconds       int    `json:"seconds"`                 // their total length
 	Delivery      string `json:"delivery"`                // whether it was sent, or why not
+	// Outages has its last occurrences, oldest first. A rollback has none, and neither has an entry of log format 14.
+	Outages []Span `json:"outages,omitempty"`
+	Crashes int    `json:"crashes,omitempty"` // of the service's tasks
 }
 
 // Entry is a stored fault. Its seconds lack an occurrence that has not ended.
@@ -61,6 +67,7 @@ type Entry struct {
 	Topic    string    `json:"topic"`              // the subject of its notifications
 	Part     string    `json:"part,omitempty"`
 	Sequence uint64    `json:"sequence,omitempty"` // of a notification that has no recovery
+	Counted  uint64    `json:"counted,omitempty"`  // the version of the last event in Crashes
 }
 
 // WatchedSite has the periods in which a site was watched and its last answer worked, oldest first.

@@ -1,0 +1,65 @@
+package notify
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+func TestOutcomeNamesWhoAsked(t *testing.T) {
+	started := time.Unix(1e9, 0)
+	secret := state.Trigger{Kind: state.TriggerSecret, Names: "db-password"}
+	for name, c := range map[string]struct {
+		outcome state.Outcome
+		event   state.Event
+		at      time.Duration
+		isNamed bool
+	}{
+		"rollback":       {state.Outcome{}, state.Event{Kind: "rollback", Stack: "shop"}, 0, true},
+		"another stack":  {state.Outcome{}, state.Event{Kind: "rollback", Stack: "blog"}, 0, false},
+		"a later commit": {state.Outcome{}, state.Event{Kind: "unpin", Stack: "shop"}, -20 * time.Second, false},
+		"abort":          {state.Outcome{Reason: state.Reason{ID: catalog.RolloutAborted}}, state.Event{Kind: "abort", Stack: "shop"}, time.Minute, true},
+		"secret":         {state.Outcome{Trigger: secret}, state.Event{Kind: "secret.set", Reason: state.Reason{Message: "set db-password"}}, -time.Second, true},
+		"another secret": {state.Outcome{Trigger: secret}, state.Event{Kind: "secret.set", Reason: state.Reason{Message: "set token"}}, -time.Second, false},
+	} {
+		c.outcome.Kind, c.outcome.Started, c.outcome.Ended = state.Deployed, started, started.Add(2*time.Minute)
+		c.event.Actor = "ana"
+		stack := state.Stack{Name: "shop", Outcome: c.outcome, Applied: &state.Applied{}}
+		n := outcomes(statetest.New().View(), stack, api.Verdict{}, state.Entry[state.Event]{Value: c.event, At: started.Add(c.at)})[0]
+		if strings.HasSuffix(n.Message, "Requested by ana.") != c.isNamed {
+			t.Errorf("%s: got %q", name, n.Message)
+		}
+	}
+}
+
+func TestAvailableImageIsSentOnceAndIsNoIncident(t *testing.T) {
+	withCluster(t, api.NotifySettings{Severity: api.NotifySeverityWarning}, func(c *testCluster) {
+		defer c.startRecorder()()
+		why := state.Reason{ID: catalog.ImageAvailable, Message: "shop/web can be updated to web:2"}
+		c.locked(func() { c.notices = []api.Notice{{Stack: "shop", Severity: api.SeverityInfo, Reason: why}} })
+		c.apply(state.Set(state.EventKey(time.Now(), 0), state.Event{Time: time.Now(), Stack: "shop", Reason: why}))
+		c.expect(time.Hour, "notice shop x1")
+		c.expectRecord(time.Hour)
+		if n := observe(c.View(), api.Evidence{}, time.Now()).occurrences["notice/shop"][0]; !n.isRoutine() {
+			t.Errorf("%+v would ring", n)
+		}
+	})
+}
+
+func TestDroppedAlertStaysDropped(t *testing.T) {
+	withCluster(t, api.NotifySettings{}, func(c *testCluster) {
+		defer c.startRecorder()()
+		c.locked(func() { c.failure = errSomeServices })
+		c.apply(nodeLost)
+		c.expectRecord(time.Minute, "node n1 x1 dropped (open)")
+		c.locked(func() { c.failure = nil })
+		c.apply(finished("shop", state.Deployed))
+		c.expect(time.Minute, "deployed shop x1")
+		c.expectRecord(time.Hour, "node n1 x1 dropped (open)")
+	})
+}
