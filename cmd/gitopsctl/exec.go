@@ -46,7 +46,7 @@ with -i or -T.
 
 ` + sessionHelp + `
 
-` + taskHelp + `
+` + taskHelp + bareNameHelp + `
 
 Exit codes: that of the command, or 125 if it could not be run.`,
 		Example: "  gitopsctl exec -it shop/web -- sh\n" +
@@ -97,8 +97,12 @@ func (c *cli) exec(ctx context.Context, o execOptions) (int, error) {
 	if isShell && c.inTTY && o.ignoresInput && !o.req.TTY {
 		c.note("warning: a shell without input exits at once; add -it")
 	}
+	name, err := c.fullName(ctx, o.task, true)
+	if err != nil {
+		return 0, err
+	}
 	limited, cancel := c.limit(ctx, readLimit)
-	task, container, err := c.findContainer(limited, o.task, o.req.Container)
+	task, container, err := c.findContainer(limited, name, o.req.Container)
 	cancel()
 	if err != nil {
 		return 0, err

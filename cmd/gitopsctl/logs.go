@@ -43,7 +43,7 @@ line starts with the task name. A Kubernetes pod can be named as STACK/POD; if i
 containers, each line names its container.
 
 The log of a service continues across backups, stops and restarts, and begins anew with an update.
-With --since or --until, it also includes the tasks that were replaced.
+With --since or --until, it also includes the tasks that were replaced.` + bareNameHelp + `
 
 Exit codes: 0 success, 2 error.`,
 		Example: "  gitopsctl logs shop/web --follow\n" +
@@ -60,7 +60,7 @@ Exit codes: 0 success, 2 error.`,
 	f.BoolVarP(&o.previous, "previous", "p", false, "show the logs of the previous attempt")
 	f.StringVarP(&o.container, "container", "c", "", "show only the container with this `name` (default: all of a task)")
 	f.BoolVar(&o.noPrefix, "no-prefix", false, "omit the task and container from each line")
-	return cmd
+	return c.withBareNames(cmd)
 }
 
 // flags are those that all logs have.

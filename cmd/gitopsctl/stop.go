@@ -18,7 +18,7 @@ func (c *cli) stopCmd() *cobra.Command {
 	op := api.Operation{Kind: api.Stop.Kind}
 	cmd := c.stackOperation(&op, "stop STACK[/SERVICE]", "Stop a stack or service until it is started again",
 		`Stop the tasks and wait until they have exited. Volumes are kept. Commits, schedules and reboots
-do not start them again; only start does. It also takes the name of a task from run -d.`,
+do not start them again; only start does. It also takes the name of a task from run -d.`+bareNameHelp,
 		"  gitopsctl stop shop/worker --reason 'database maintenance'")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		op.Stack, op.Service, _ = strings.Cut(args[0], "/")
@@ -29,7 +29,7 @@ do not start them again; only start does. It also takes the name of a task from 
 	}
 	cmd.Flags().StringVar(&op.Reason, "reason", "", "record this `text` in the status and the audit trail")
 	cmd.Flags().BoolVar(&op.Force, "new", false, "accept a stack that is not committed yet, so that it does not start")
-	return cmd
+	return c.withBareNames(cmd)
 }
 
 func (c *cli) stop(ctx context.Context, op api.Operation) error {
@@ -88,9 +88,9 @@ func (c *cli) startCmd() *cobra.Command {
 		`Start new tasks of the current revision for what stop has stopped. Use sync --wait to wait for them.
 
 Without a leader, the machine for which a stack is listed resumes the stopped tasks, and names their
-version. It refuses if it knows of a newer image, which may have migrated their data.`,
+version. It refuses if it knows of a newer image, which may have migrated their data.`+bareNameHelp,
 		"  gitopsctl start shop/worker")
 	cmd.Flags().BoolVar(&op.Force, "force", false,
 		"start an ejected stack on its stale data, resume an outdated image without a leader, or release unreadable holds")
-	return cmd
+	return c.withBareNames(cmd)
 }
