@@ -126,6 +126,19 @@ func (c *controller) withdraw(ctx context.Context, j *job, source, why string) e
 	return nil
 }
 
+func (r record) proposesForRemovedStack(v *state.View) bool {
+	stack, exists := v.Stacks.Get(r.Stack)
+	return r.PullRequest != 0 && r.Stack != "" && (!exists || stack.Value.Unlisted || stack.Value.Removing)
+}
+
+// abandon withdraws the pull request for a stack that has left Git.
+func (c *controller) abandon(ctx context.Context, j *job, source string) {
+	if now := c.Now().Log; j.Obsolete.IsZero() || !now.Before(j.due) {
+		j.due = now.Add(retryInterval)
+		j.finish(j.Stack, c.withdraw(ctx, j, source, "This change is no longer needed: its stack was removed."))
+	}
+}
+
 // closeProposal closes a pull request of the agent, says why, and deletes its branch.
 func closeProposal(ctx context.Context, client forge.Client, p forge.PullRequest, why string) error {
 	if err := client.Close(ctx, p.Number); err != nil {

@@ -65,6 +65,19 @@ func TestObsoleteProposalIsClosedButAMergedOneIsLeftAlone(t *testing.T) {
 	}
 }
 
+func TestProposalForARemovedStackIsClosed(t *testing.T) {
+	w := newWorld(t, manifest.ImageUpdate{Semver: "*", Mode: manifest.UpdatePullRequest})
+	w.digests["2"] = "d2"
+	w.expect("r/a:2")
+	w.rule = manifest.ImageUpdate{Stack: "blog", Service: "web"}
+	for range 3 {
+		w.expect("")
+	}
+	if _, isKept := updates.Get(w.View(), "s/shop/web"); isKept || w.forge.pull.State != forge.Closed {
+		t.Errorf("the record is kept: %t, forge: %+v", isKept, w.forge)
+	}
+}
+
 func TestPromotionOfWhatTheTargetRunsIsSkipped(t *testing.T) {
 	w := newWorld(t, manifest.ImageUpdate{})
 	svc := manifest.Service{Name: "web", Containers: []manifest.Container{{Name: "web", Image: "r/a:1@d1"}}}

@@ -209,7 +209,11 @@ func (c *controller) pass(ctx context.Context, v *state.View) (hasRules bool, er
 		name := strings.TrimPrefix(key, c.records.Key(""))
 		source, _, _ := strings.Cut(name, "/")
 		hasRules = true
-		if _, exists := v.Sources.Get(source); !exists || (current[source] && !active[name]) {
+		isOrphaned := current[source] && !active[name]
+		if stored, _ := c.records.Get(v, name); isOrphaned && stored.Value.proposesForRemovedStack(v) {
+			c.loadJob(name)
+			err = cmp.Or(err, c.advance(ctx, name, func(ctx context.Context, j *job) { c.abandon(ctx, j, source) }))
+		} else if isOrphaned || !v.Sources.Has(source) {
 			delete(c.jobs, name)
 			err = cmp.Or(err, c.propose(ctx, c.records.Delete(name, e.Version)))
 		}

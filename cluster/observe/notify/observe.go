@@ -28,13 +28,12 @@ type observation struct {
 	crashes     []*alert
 	standstills []occurrence // also the short ones, which have no sequence
 	byKey       map[incidentKey]*alert
-	byCause     map[string][]*alert                   // a cause and its effects, by the subject of its concern
-	occurrences map[string][]occurrence               // by subject, such as "deploy/shop"; oldest first
-	outcomes    []occurrence                          // of all stacks
-	accepted    map[string]string                     // the commit of each source, by its subject
-	crashEvents map[string][]state.Entry[state.Event] // by service; oldest first
-	rollbacks   map[string]time.Time                  // when each stack that runs its previous version went back to it
-	isDeploying map[string]bool                       // by commit
+	byCause     map[string][]*alert     // a cause and its effects, by the subject of its concern
+	occurrences map[string][]occurrence // by subject, such as "deploy/shop"; oldest first
+	outcomes    []occurrence            // of all stacks
+	accepted    map[string]string       // the commit of each source, by its subject
+	rollbacks   map[string]time.Time    // when each stack that runs its previous version went back to it
+	isDeploying map[string]bool         // by commit
 }
 
 // occurrence is reported once.
@@ -53,7 +52,6 @@ func observe(v *state.View, e api.Evidence, logTime time.Time) *observation {
 		now:   plan.Now{Log: logTime, Wall: e.Now},
 		byKey: map[incidentKey]*alert{}, byCause: map[string][]*alert{}, occurrences: map[string][]occurrence{},
 		rollbacks: map[string]time.Time{}, isDeploying: map[string]bool{}, accepted: map[string]string{},
-		crashEvents: map[string][]state.Entry[state.Event]{},
 	}
 	for name, source := range v.Sources.All() {
 		o.accepted["source "+name] = source.Value.Accepted.Commit
@@ -219,7 +217,7 @@ func summarizeDeployment(v *state.View, before, after api.Deployment) string {
 	return fmt.Sprintf("Updated %s in %s.", strings.Join(changed, ", "), took)
 }
 
-// addEvents adds what leaves no other trace: corrected drift, new images, crashes, removed stacks and deleted volumes.
+// addEvents adds what leaves no other trace: corrected drift, new images, removed stacks and deleted volumes.
 func (o *observation) addEvents(v *state.View) {
 	isPreview := map[string]bool{}
 	lastPrune := map[string]uint64{} // a stack has an event when its removal starts, and one when it ends
@@ -249,10 +247,6 @@ func (o *observation) addEvents(v *state.View) {
 			n = describe(kindSecurity, api.NotifySeverityWarning, event.Stack, title, event.Reason)
 		case event.Reason.ID == catalog.ImageAvailable:
 			n = describe(kindNotice, api.NotifySeverityWarning, event.Stack, titleOf(event.Stack, event.Reason), event.Reason)
-		case (event.Kind == converge.EventRestart || event.Kind == converge.EventFail) && event.Reason.Is(catalog.ClassCrash):
-			key := state.ServiceKey(event.Stack, event.Service)
-			o.crashEvents[key] = append(o.crashEvents[key], e)
-			continue
 		case event.Reason.ID == api.ReasonPolicyLoosened:
 			n = describe(kindSecurity, api.NotifySeverityInfo, "", "the policy was loosened", event.Reason)
 		case isRemoval && event.Reason.ID == worker.ReasonVolumeRemoved:

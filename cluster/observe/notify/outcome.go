@@ -68,10 +68,12 @@ func (p *pass) hasSentOutage(stack string, phases phase) bool {
 // requestLag is the longest time from a command to the deployment that it causes.
 const requestLag = time.Minute
 
-// requesterOf returns the user whose command has begun or aborted a deployment, or "".
+// requesterOf returns the user whose command has begun or aborted a deployment, or "" if none or several may have.
 func requesterOf(requests []state.Entry[state.Event], stack string, o *state.Outcome) string {
-	for _, e := range slices.Backward(requests) {
+	var users []string
+	for _, e := range requests {
 		kind, isOwn := api.OperationKind(e.Value.Kind), e.Value.Stack == stack
+		mayApply := isOwn || e.Value.Stack == ""
 		isBefore := !e.At.After(o.Started) && o.Started.Sub(e.At) < requestLag
 		isCause := false
 		switch {
@@ -79,20 +81,22 @@ func requesterOf(requests []state.Entry[state.Event], stack string, o *state.Out
 			isCause = isOwn && kind == api.OpAbort && !e.At.Before(o.Started) && !e.At.After(o.Ended)
 		case !isBefore:
 		case o.Trigger.IsValue():
-			isNamed := func(name string) bool { return strings.Contains(e.Value.Reason.Message, name) }
 			isValue := strings.HasPrefix(e.Value.Kind, "secret.") || strings.HasPrefix(e.Value.Kind, "var.")
-			isCause = isValue && slices.ContainsFunc(o.Trigger.List(), isNamed)
+			isCause = isValue && o.Trigger.Kind != state.TriggerValues && mayApply
 		case o.Trigger.Kind == state.TriggerImage:
-			isCause = kind == api.OpRefresh && (isOwn || e.Value.Stack == "")
+			isCause = kind == api.OpRefresh && mayApply
 		default: // these begin it at once, so a commit soon afterward is not theirs
 			isCommand := slices.Contains([]api.OperationKind{api.OpRollback, api.OpUnpin, api.OpRetry, api.OpResume, api.OpApprove}, kind)
 			isCause = isCommand && isOwn && o.Started.Sub(e.At) < outcomeLag
 		}
 		if isCause {
-			return e.Value.Actor
+			users = append(users, e.Value.Actor)
 		}
 	}
-	return ""
+	if users = slices.Compact(users); len(users) != 1 {
+		return ""
+	}
+	return users[0]
 }
 
 // recentRequests returns the commands of users that may have caused an outcome that has yet to be queued.

@@ -24,8 +24,8 @@ func TestOutcomeNamesWhoAsked(t *testing.T) {
 		"another stack":  {state.Outcome{}, state.Event{Kind: "rollback", Stack: "blog"}, 0, false},
 		"a later commit": {state.Outcome{}, state.Event{Kind: "unpin", Stack: "shop"}, -20 * time.Second, false},
 		"abort":          {state.Outcome{Reason: state.Reason{ID: catalog.RolloutAborted}}, state.Event{Kind: "abort", Stack: "shop"}, time.Minute, true},
-		"secret":         {state.Outcome{Trigger: secret}, state.Event{Kind: "secret.set", Reason: state.Reason{Message: "set db-password"}}, -time.Second, true},
-		"another secret": {state.Outcome{Trigger: secret}, state.Event{Kind: "secret.set", Reason: state.Reason{Message: "set token"}}, -time.Second, false},
+		"secret":         {state.Outcome{Trigger: secret}, state.Event{Kind: "secret.set"}, -time.Second, true},
+		"an old secret":  {state.Outcome{Trigger: secret}, state.Event{Kind: "secret.set"}, -time.Hour, false},
 	} {
 		c.outcome.Kind, c.outcome.Started, c.outcome.Ended = state.Deployed, started, started.Add(2*time.Minute)
 		c.event.Actor = "ana"

@@ -14,6 +14,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/observe/alerting"
 	"github.com/gitopsd/gitopsd/cluster/status/journal"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
+	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
 )
@@ -131,149 +132,6 @@ func flappingAlerts(v *state.View) (all []*alert) {
 	return all
 }
 
-// addAlert records an error, a crash that may be over, or a warning that is sent.
-func (r *recording) addAlert(a *alert, mayBeOver bool) {
-	next := entryOf(a.key, a.Concern, a.problem.notification)
-	isSame := func(e journal.Entry) bool {
-		return incidentKey{e.Topic, e.Part} == a.key && isError(&e) == isError(&next)
-	}
-	e := &journal.Entry{}
-	if at := slices.IndexFunc(r.entries, isSame); at >= 0 {
-		e = &r.entries[at]
-	}
-	isServing := a.IsServing || a.Reason == catalog.TaskOOM && a.Severity != api.SeverityCritical // the concern outlasts the kill
-	isOver := mayBeOver || isServing
-	next.CausedBy = r.causeOf(a)
-	began, isCovered := r.startOf(a, e, next.CausedBy)
-	wasOpen := e.ID != "" && e.Ended.IsZero()
-	isMilder := wasOpen && !next.Severity.AtLeast(e.Severity)
-	isNew := false
-	switch {
-	case wasOpen && next.CausedBy == bootCause && e.CausedBy != bootCause: // a later boot does not explain it
-		r.present[e.ID] = r.present[e.ID] || !isOver && e.Lasts()
-		return
-	case e.Lasts() && !e.Severity.AtLeast(next.Severity): // it has served in part so far
-		e.Restart(r.now.Wall)
-	case e.Lasts(), isMilder && !isOver, isOver && isCovered && (wasOpen || isServing && e.Reason == a.Reason):
-	case isOver && isCovered, a.Inherited, !isError(&next) && !hasFired(r.deliveryOf(&next, r.now.Log)):
-		return
-	case !wasOpen && r.isIntended(a, began):
-		r.interval = outageInterval
-		return
-	case wasOpen, r.continues(e, &next, began):
-		isNew = true
-		e.Begin(began)
-	default:
-		r.entries = append([]journal.Entry{next}, r.entries...)
-		e = &r.entries[0]
-		e.ID = e.Stack + "/" + shortHash(fmt.Sprint(a.key, next.Severity, began.UnixNano()))
-		e.Began = began
-		e.Restart(began)
-	}
-	r.refine(e, &next, a, isNew && !mayBeOver)
-	r.present[e.ID] = r.present[e.ID] || !isOver && !isMilder
-}
-
-// startOf returns when the fault of an alert began, and whether the last entry of its subject has that start already.
-func (r *recording) startOf(a *alert, e *journal.Entry, cause string) (began time.Time, isCovered bool) {
-	ended := e.Last().Ended
-	covers := func(at time.Time) bool { return at.Before(ended.Add(time.Second)) }
-	began = cmp.Or(a.Since.UTC(), r.now.Wall)
-	isExact := !a.Failed.IsZero() && (covers(began) || a.Failed.Before(began)) // a streak of failures has one Since
-	if isExact {
-		began = a.Failed
-	}
-	switch isCovered = covers(began); {
-	case isCovered && isExact: // it is the same failure
-		began = ended
-	case isCovered, began.After(r.now.Wall), !isExact && began.Equal(a.Reported): // a lost task's last report may be days old
-		began = r.now.Wall
-	}
-	if cause == bootCause {
-		began = later(r.offSince(began), ended)
-	}
-	return began, isCovered
-}
-
-// refine gives an entry the title of its worst alert, and the cause of its latest.
-func (r *recording) refine(e, next *journal.Entry, a *alert, isNewOutage bool) {
-	if report, _ := r.view.Reports.Get(a.Task); a.IsCrash() && !a.Failed.IsZero() && report.Value.Ended.ID == a.Reason {
-		next.Cause = toLine(report.Value.Ended.Message, maxText/2) // without the counts and plans of that moment
-	}
-	isClearer := !a.IsWaiting() && (isNewOutage || catalog.Lookup(e.Reason).Is(catalog.ClassWaiting))
-	switch {
-	case isClearer && e.Severity == next.Severity, !e.Severity.AtLeast(next.Severity):
-		e.Description = next.Description
-	case !a.IsWaiting() && (isClearer || a.IsCrash() || e.Reason != next.Reason):
-		e.Reason, e.Cause, e.Task = next.Reason, next.Cause, next.Task
-		e.Commit = cmp.Or(next.Commit, e.Commit)
-	}
-	if a.Margin > 0 && e.Count == 1 { // a site check knows better than the errors that came before it
-		e.MarginSeconds = max(e.MarginSeconds, int((e.Began.Sub(a.Since) + a.Margin.Std()).Seconds()))
-	}
-	e.CausedBy = cmp.Or(e.CausedBy, next.CausedBy)
-}
-
-// causeOf returns the subject of the incident that explains an alert, or "".
-func (r *recording) causeOf(a *alert) string {
-	isBooting := func(g alerting.Grace) bool { return g.For == alerting.MaxGrace }
-	var booted time.Time
-	for i := range r.standstills {
-		booted = later(booted, r.standstills[i].Time)
-	}
-	isChanged := !booted.IsZero() && r.hasDeployedSince(a.Stack, booted)
-	switch {
-	case a.CausedBy != "" || len(a.Suspects) > 0:
-		return cmp.Or(a.CausedBy, cmp.Or(a.Suspects...))
-	case a.Kind == api.ConcernFeature && r.byKey[incidentKey{healthPrefix + a.Stack, a.Subject}] != nil:
-		return a.Subject // a second sign of the same outage
-	case slices.ContainsFunc(a.Graces, isBooting) && !isChanged:
-		return bootCause
-	}
-	return ""
-}
-
-// hasDeployedSince reports whether a stack has begun a deployment after a wall time. Its faults then have a new cause.
-func (r *recording) hasDeployedSince(stack string, since time.Time) bool {
-	e, exists := r.view.Stacks.Get(stack)
-	return exists && api.WallTime(r.view, e.Value.Outcome.Started).After(since)
-}
-
-// offSince returns when the nodes went off whose boot a fault directly follows, or else when the fault began.
-func (r *recording) offSince(began time.Time) time.Time {
-	for i := range r.standstills {
-		gap := &r.standstills[i]
-		if gap.concern.Severity == api.SeverityCritical && began.Sub(gap.Time).Abs() < bootLag {
-			return gap.Time.Add(-gap.length)
-		}
-	}
-	return began
-}
-
-// continues reports whether a fault that begins at a time is another occurrence of an entry that has ended.
-func (r *recording) continues(e, next *journal.Entry, began time.Time) bool {
-	return began.Sub(e.Ended) < reopenWindow && hasSameCause(e, next) && !r.hasDeployedSince(e.Stack, e.Ended)
-}
-
-// hasSameCause reports whether a fault that returns continues an entry. The first sign of a crash may be a restart.
-func hasSameCause(e, next *journal.Entry) bool {
-	isCrash := func(reason string) bool {
-		return reason != catalog.TaskOOM && catalog.Lookup(reason).Is(catalog.ClassCrash)
-	}
-	isRestart := catalog.Lookup(e.Reason).Is(catalog.ClassCrash) && catalog.Lookup(next.Reason).Is(catalog.ClassWaiting)
-	isRepeated := (e.Reason == next.Reason || isRestart) && next.CausedBy != bootCause // each boot is its own cause
-	return e.CausedBy == next.CausedBy && (isRepeated || isCrash(e.Reason) && isCrash(next.Reason))
-}
-
-// isIntended reports whether a stop explains an alert. A site still fails for a while after the stop has ended.
-func (r *recording) isIntended(a *alert, began time.Time) bool {
-	isOld := a.Site != "" && r.now.Wall.Sub(began) > alerting.MaxGap
-	return r.now.Log.Before(a.IntendedUntil) || isOld && slices.ContainsFunc(status.NeededServices(r.view)(a.Subject), func(key string) bool {
-		svc, _ := r.view.Services.Get(key)
-		return svc.Value.Hold == state.HoldStopped || r.now.Log.Sub(svc.At) < 2*alerting.MaxGap
-	})
-}
-
 // advance updates the delivery of an entry, ends it once its concern has gone, and stores what has changed.
 func (r *recording) advance(e *journal.Entry) {
 	_, isReported := r.present[e.ID]
@@ -300,8 +158,12 @@ func (r *recording) advance(e *journal.Entry) {
 
 // countCrashes adds those that an entry has not counted yet.
 func (r *recording) countCrashes(e *journal.Entry) {
-	for _, event := range r.crashEvents[e.Subject] {
-		if event.Version > e.Counted && !event.Value.Time.Before(e.Began.Add(-time.Second)) {
+	for _, event := range r.view.Events.All() {
+		isEnd := event.Value.Kind == converge.EventRestart || event.Value.Kind == converge.EventFail
+		if !isEnd || event.Version <= e.Counted || state.ServiceKey(event.Value.Stack, event.Value.Service) != e.Subject {
+			continue
+		}
+		if event.Value.Reason.Is(catalog.ClassCrash) && !event.Value.Time.Before(e.Began.Add(-time.Second)) {
 			e.Crashes++
 			e.Counted = event.Version
 		}
