@@ -9,7 +9,7 @@ import { CommitID, Message } from "./text";
 const hour = 3_600_000;
 
 function describeLength({ seconds, count: times, crashes, ended, severity, outages }: Fault) {
-  const isDown = severity === "critical" || !!outages?.length;
+  const isDown = severity === "critical" || !!crashes;
   const isCounting = !ended && !outages?.at(-1)?.ended;
   return [
     crashes ? `${crashes} ${crashes === 1 ? "crash" : "crashes"}` : times > 1 && `${times} times`,
@@ -28,10 +28,14 @@ function logsOf({ kind, subject, stack, task, began, ended, marginSeconds = 0 }:
 }
 
 /** Lists the outages, unless the only one is the incident itself. */
-function Outages({ fault: { outages = [], began, ended } }: { fault: Fault }) {
+function Outages({ fault: { outages = [], began, ended, severity } }: { fault: Fault }) {
   if (outages.length < 2 && outages.every((outage) => outage.began === began && outage.ended === ended)) return null;
   const times = outages.map((o) => `${formatClock(o.began)}–${o.ended ? formatClock(o.ended) : "now"}`);
-  return <small class="outages">Outages: {times.join(", ")}</small>;
+  return (
+    <small>
+      {severity === "warning" ? "Occurrences" : "Outages"}: {times.join(", ")}
+    </small>
+  );
 }
 
 function Incident({ fault }: { fault: Fault }) {
@@ -53,7 +57,7 @@ function Incident({ fault }: { fault: Fault }) {
           {length && <span class="badge">{length}</span>}
         </div>
         <p>
-          <Message text={fault.cause} />
+          <Message text={ended ? fault.cause?.replace(/; next attempt at [^)]*/, "") : fault.cause} />
           <Outages fault={fault} />
           <small>
             {notes.filter(Boolean).join(" · ")} {commit && ["· ", <CommitID revision={{ commit }} />]}
