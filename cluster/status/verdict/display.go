@@ -176,9 +176,11 @@ func isBehindLogin(site *state.Site, all []state.Site) bool {
 	return site.Answer == "401" || site.Answer == "403" || isRedirect && !slices.ContainsFunc(all, isOwnAnswer)
 }
 
-// addMissingImage names the commit of an image that does not exist, while the old version serves.
+// addMissingImage names the commit of an image that cannot be pulled, while the old version serves.
 func (c *Concern) addMissingImage(s *status.StackStatus) {
-	if c.Reason != catalog.ImageMissing || c.Update != "" {
+	isPulling := func(t status.TaskStatus) bool { return t.ID == c.Task && t.Report.Phase == state.PhasePulling }
+	isMissing := c.Reason == catalog.ImageMissing || slices.ContainsFunc(findService(s, c.service()).Tasks, isPulling)
+	if !isMissing || c.Update != "" {
 		return
 	}
 	if f, found := findFailure(s, c.service()); found && f.From != f.To {

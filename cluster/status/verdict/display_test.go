@@ -58,3 +58,21 @@ func TestImageThatServesComesFirst(t *testing.T) {
 		}
 	}
 }
+
+func TestFailedPullNamesItsUpdate(t *testing.T) {
+	task := status.TaskStatus{Report: state.Report{Phase: state.PhasePulling}}
+	task.ID = "shop/web.1.2"
+	stacks := []status.StackStatus{{
+		Name:     "shop",
+		Health:   status.Progressing,
+		Services: []status.ServiceStatus{{Name: "web", Health: status.Progressing, Tasks: []status.TaskStatus{task}}},
+		Updates:  []status.Update{{Service: "web", Phase: status.UpdateOpen, From: "web:1", To: "web:2"}},
+	}}
+	concerns := []Concern{
+		{Stack: "shop", Subject: "shop/web", Task: task.ID},
+		{Stack: "shop", Subject: "shop/web", Task: "shop/web.1.1"},
+	}
+	if AddDisplays(&state.View{}, stacks, concerns); concerns[0].Update == "" || concerns[1].Update != "" {
+		t.Errorf("the new task blames %q, and the old one %q", concerns[0].Update, concerns[1].Update)
+	}
+}

@@ -104,7 +104,7 @@ export function Logs({ source: whole, services = [], tasks }: LogsProps) {
         </select>
       )}
       <select aria-label="Lines to load" value={tail || defaultTail} onChange={(e) => setTail(e.currentTarget.value)}>
-        {tails.map((n) => (
+        {[...new Set([...tails, size])].map((n) => (
           <option value={n}>Last {count(n, "line")}</option>
         ))}
       </select>
