@@ -34,7 +34,9 @@ func TestReferenceReasons(t *testing.T) {
 	var ids []string
 	for _, e := range entries {
 		ids = append(ids, e.ID)
-		fmt.Fprintf(&page, "\n## %s\n\n**%s**\n\n%s\n", e.ID, e.Title, e.Text)
+		if e.Text != "" { // a retired ID has only a title
+			fmt.Fprintf(&page, "\n## %s\n\n**%s**\n\n%s\n", e.ID, e.Title, e.Text)
+		}
 	}
 	golden.Grows(t, "testdata/compat/reasons.txt", ids, *update)
 	golden.File(t, "../../docs/reference/reasons.md", page.String(), *update)

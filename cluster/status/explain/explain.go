@@ -3,7 +3,7 @@
 // ([github.com/gitopsd/gitopsd/policy.Rule]).
 //
 // The texts are in the Markdown files, each under a heading `## id: title`. A test scans the whole program for IDs. It
-// fails on an ID without a text, and on a text without an ID.
+// fails on an ID without a text, and on a text without an ID. An ID that only earlier releases gave has just a title.
 package explain
 
 import (

@@ -14,6 +14,9 @@ import (
 	"testing"
 )
 
+// retired are the IDs that only earlier releases gave. The program may still name one, to read what they stored.
+var retired = strings.Fields("caller-denied content-read-only name-lost policy.unenforced task.backoff")
+
 // TestEveryIDIsExplained reads the program for the ids that it gives as reasons and rules.
 func TestEveryIDIsExplained(t *testing.T) {
 	found := idsOf(t, os.DirFS("../../.."))
@@ -24,14 +27,21 @@ func TestEveryIDIsExplained(t *testing.T) {
 		e, ok := Of(id)
 		if !ok {
 			t.Errorf("%s: the id %q has no paragraph in reasons.md", where, id)
-		} else if e.Title == "" || len(strings.Fields(e.Text)) < 12 {
+		} else if e.Title == "" || len(strings.Fields(e.Text)) < 12 && !slices.Contains(retired, id) {
 			t.Errorf("the paragraph of %q says too little", id)
 		}
 	}
 	for _, e := range All() {
-		isOnlyStored := e.ID == "policy.unenforced" || e.ID == "task.backoff" // by earlier releases
-		if found[e.ID] == "" && !isOnlyStored {
+		if found[e.ID] == "" && !slices.Contains(retired, e.ID) {
 			t.Errorf("reasons.md explains %q, which nothing in the program gives", e.ID)
+		}
+	}
+}
+
+func TestRetiredIDsKeepOnlyTheirTitles(t *testing.T) {
+	for _, id := range retired {
+		if e, _ := Of(id); e.Title == "" || e.Text != "" {
+			t.Errorf("%q has the title %q and the text %q, want only a title", id, e.Title, e.Text)
 		}
 	}
 }
