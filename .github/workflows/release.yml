@@ -11,8 +11,10 @@ permissions: {}
 
 jobs:
   # The gate needs root on Debian 12, with the programs that TESTING.md lists. Without that runner, nothing is published.
+  # A fork's pull request can select any self-hosted runner. So register it for one job (--ephemeral) on a new machine,
+  # and require approval for the workflows of all forks; TESTING.md has both steps.
   gate:
-    runs-on: [self-hosted, linux]
+    runs-on: [self-hosted, linux, ephemeral]
     timeout-minutes: 120
     permissions:
       contents: read
