@@ -29,6 +29,8 @@ func NextStep(stack string, o state.Outcome) string {
 	switch {
 	case o.Reason.ID == catalog.StackTied: // its reason names the other stack
 		return ""
+	case o.Reason.ID == catalog.RolloutAborted && o.Trigger.Kind == "":
+		return "revert the commit, or " + retry + " to deploy it after all"
 	case o.Trigger.IsValue():
 		return correctionOf(stack, o.Trigger) + "; if the value is right, " + retry
 	case o.Trigger.Digests != "" && o.Reason.ID != catalog.RouteErrors:

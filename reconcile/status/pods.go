@@ -38,3 +38,16 @@ func podContainers(v *state.View, stack *state.Stack, spec *manifest.Service) ma
 	out[cmp.Or(main, spec.Name)] = spec.Main().Name // an earlier release has not recorded its name
 	return out
 }
+
+// containerNames returns [ServiceStatus.ContainerNames].
+func containerNames(spec *manifest.Service) (names map[string]string) {
+	for i := range spec.Containers {
+		if c := &spec.Containers[i]; c.ContainerName != "" {
+			if names == nil {
+				names = map[string]string{}
+			}
+			names[c.ContainerName] = c.Name
+		}
+	}
+	return names
+}

@@ -89,6 +89,7 @@ func serviceStatus(v *state.View, stack state.Stack, name, wanted string) Servic
 		st.DependsOn = append(st.DependsOn, d.Service)
 	}
 	st.Containers = podContainers(v, &stack, b.target)
+	st.ContainerNames = containerNames(b.target)
 	st.Ports = endpoints.Ports(&svc, b.target)
 	b.addTasks(key)
 	if b.target.Schedule != nil {

@@ -166,6 +166,8 @@ type ServiceStatus struct {
 	DependsOn []string `json:"dependsOn,omitempty"`
 	// Containers has the containers of a Kubernetes workload, by their names in its pod.
 	Containers map[string]string `json:"containers,omitempty"`
+	// ContainerNames maps each container_name to its service, which is this one or a joined one.
+	ContainerNames map[string]string `json:"containerNames,omitempty"`
 	// Down says why clients cannot reach the service, or one of its ports.
 	Down state.Reason `json:"down,omitzero"`
 	// DownSince is from when an unfinished rollout has left it without a ready task.

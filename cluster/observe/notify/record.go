@@ -13,6 +13,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/cluster/observe/alerting"
 	"github.com/gitopsd/gitopsd/cluster/status/journal"
+	"github.com/gitopsd/gitopsd/cluster/status/verdict"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -220,7 +221,8 @@ func (r *recording) watchSites(stacks []status.StackStatus, lost map[string]time
 	for _, s := range stacks {
 		for _, site := range s.Sites { // a request through a proxy follows the direct one
 			name := state.ServiceKey(s.Name, site.Service) + "/" + site.URL
-			works[name] = site.Grade == state.SiteWorking && site.NotWatched == "" && !api.IsPreviewSource(s.Source)
+			isChecked := site.NotWatched == "" && !verdict.IsBehindLogin(&site, s.Sites)
+			works[name] = site.Grade == state.SiteWorking && isChecked && !api.IsPreviewSource(s.Source)
 			sites[name] = journal.WatchedSite{Stack: s.Name, Source: s.Source, Service: site.Service, URL: site.URL}
 		}
 	}

@@ -155,7 +155,7 @@ func addSiteDisplay(s *status.StackStatus, site *state.Site) {
 		text, tone = "certificate "+string(site.Certificate.Status), state.ToneBad
 	case site.CertificateWarning() != "":
 		text, tone = "certificate "+string(site.Certificate.Status), state.ToneWarn
-	case site.Grade != state.SiteWorking, hasNoTask, isBehindLogin(site, s.Sites):
+	case site.Grade != state.SiteWorking, hasNoTask, IsBehindLogin(site, s.Sites):
 		text, tone = "not checked", state.ToneNeutral
 	case site.Answer == site.Accepted:
 		text, tone = "accepted", state.ToneNeutral
@@ -168,9 +168,9 @@ func addSiteDisplay(s *status.StackStatus, site *state.Site) {
 	}
 }
 
-// isBehindLogin reports whether the answer of a site says nothing about what its users get: a denial, or a redirect
+// IsBehindLogin reports whether the answer of a site says nothing about what its users get: a denial, or a redirect
 // that comes from the proxy.
-func isBehindLogin(site *state.Site, all []state.Site) bool {
+func IsBehindLogin(site *state.Site, all []state.Site) bool {
 	isOwnAnswer := func(o state.Site) bool { return o.Service == site.Service && o.Proxy == "" && o.Answer == site.Answer }
 	isRedirect := strings.HasPrefix(string(site.Answer), "3")
 	return site.Answer == "401" || site.Answer == "403" || isRedirect && !slices.ContainsFunc(all, isOwnAnswer)
