@@ -222,7 +222,7 @@ func TestPlaceholdersDecideNothing(t *testing.T) {
 	for field, want := range map[string]string{
 		`command: serve $FLAGS`:                                                "compose.yaml:4: error: variable FLAGS is sealed",
 		`post_start: [{command: "run $FLAGS"}]`:                                "compose.yaml:4: error: variable FLAGS is sealed",
-		`environment: [$PAIR]`:                                                 "compose.yaml:4: error: variable PAIR is sealed",
+		`environment: [$PAIR]`:                                                 "compose.yaml:4: error: variable PAIR is stored encrypted",
 		`command: serve "$FLAGS"`:                                              `["serve","--canary --b"]`,
 		`command: [serve, $FLAGS]`:                                             `["serve","--canary --b"]`,
 		`environment: ["A=${FLAGS:+on}${NONE:+on}"]`:                           `"A":"on"`,
@@ -231,7 +231,7 @@ func TestPlaceholdersDecideNothing(t *testing.T) {
 		`environment: {A: '{{if eq .Task.Slot $PAIR}}b{{end}}'}`:               "compose.yaml:4: error: variable PAIR is sealed",
 		`environment: {A: '{{if eq .Task.Slot "1"}}$PAIR{{end}}'}`:             "!error",
 		`environment: {A: '{{ own "$PAIR" }}'}`:                                "!error",
-		`x-gitops: {templates: [{target: /b, text: '{{ toUpper "$PAIR" }}'}]}`: "compose.yaml:4: error: variable PAIR is sealed",
+		`x-gitops: {templates: [{target: /b, text: '{{ toUpper "$PAIR" }}'}]}`: "compose.yaml:4: error: variable PAIR is stored encrypted",
 		`hostname: ${FLAGS:+on}`:                                               "!error",
 	} {
 		files := map[string]string{"shop/compose.yaml": "services:\n  web:\n    image: a\n    " + field}
