@@ -57,7 +57,7 @@ func ProgramOf(c *manifest.Container) string {
 }
 
 var (
-	databaseImage = regexp.MustCompile(`(^|/)(postgres|postgresql|postgis|mysql|mariadb|mongo|redis|valkey)(:[^/]*|@.*)?$`)
+	databaseImages = []string{"postgres", "postgresql", "postgis", "mysql", "mariadb", "mongo", "redis", "valkey"}
 	// databaseCommand matches options for the image's entrypoint, or a server where a shell expects a program.
 	databaseCommand = regexp.MustCompile(`^(-|$)|(^|sh -\w*c |exec |entrypoint\S* |[;&\n] *)(\S*/)?` +
 		`(postgres|mysqld|mariadbd|mongod|redis-server|valkey-server)(\s|$)`)
@@ -65,7 +65,8 @@ var (
 
 // RunsDatabase reports whether a container starts the server of a well-known database image, with any options.
 func RunsDatabase(c *manifest.Container) bool {
-	return databaseImage.MatchString(c.Image) && databaseCommand.MatchString(commandLine(c))
+	name := path.Base(c.Image) // each decision asks this of all services, so a pattern would be too slow
+	return slices.Contains(databaseImages, name[:strings.IndexAny(name+":", ":@")]) && databaseCommand.MatchString(commandLine(c))
 }
 
 func commandLine(c *manifest.Container) string {
