@@ -123,6 +123,7 @@ func (r Reader) addConcerns(v *state.View, st *Status, isOneStack bool) {
 		Now: r.now(), Stacks: st.Stacks, Sources: append(r.caller.visibleSources(v), others...), Nodes: nodesOf(v), Conditions: st.Conditions,
 		Notices: notices, Network: status.NetworkNotices(v),
 	}), st.Stacks)
+	dateOutages(v, st.Concerns)
 	st.Verdicts = verdict.Verdicts(v, st.Stacks, st.Concerns)
 	verdict.AddDisplays(v, st.Stacks, st.Concerns)
 	if !isOneStack {

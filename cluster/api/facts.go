@@ -100,7 +100,6 @@ func (c calendar) stack(s status.StackStatus) status.StackStatus {
 		site.FailingSince = c.wall(site.FailingSince)
 		site.Confirmed = c.wall(site.Confirmed)
 		site.Recovered = c.wall(site.Recovered)
-		site.Interrupted = c.wall(site.Interrupted)
 		site.Certificate.MismatchedSince = c.wall(site.Certificate.MismatchedSince)
 	}
 	for i := range s.Services {

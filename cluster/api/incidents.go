@@ -11,6 +11,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/status/verdict"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // ListIncidents is the route of the record of incidents.
@@ -68,6 +69,22 @@ func incidentsOf(_ context.Context, r Reader, q IncidentQuery) (IncidentList, er
 		}
 	}
 	return list, nil
+}
+
+// dateOutages gives each outage its start from the record, because a backup or a restart replaces the task that knew it.
+func dateOutages(v *state.View, concerns []Concern) {
+	for i := range concerns {
+		c := &concerns[i]
+		if c.Kind != ConcernService || c.Severity != SeverityCritical {
+			continue
+		}
+		for _, e := range journal.Read(v, c.Stack+"/") {
+			if e.Subject == c.Subject && e.Severity == c.Severity && e.Lasts() && e.Latest.Before(c.Since) {
+				c.Since = e.Latest
+				c.Margin = manifest.Duration(time.Duration(e.MarginSeconds) * time.Second)
+			}
+		}
+	}
 }
 
 // groupByCause puts each effect beneath its nearest cause. One that began much earlier or ended much later stands alone.

@@ -105,3 +105,22 @@ func TestEffectJoinsTheNearestOfRepeatedCauses(t *testing.T) {
 		}
 	}
 }
+
+func TestOutageKeepsItsStartWhenItsTaskIsReplaced(t *testing.T) {
+	f, began := newFake(), time.Date(2026, 1, 2, 0, 0, 0, 0, time.UTC)
+	for _, service := range []string{"web", "db"} {
+		e := journal.Entry{Latest: began}
+		e.Subject, e.Severity, e.Count = "shop/"+service, SeverityCritical, 1
+		if service == "db" {
+			e.Ended = began.Add(time.Minute)
+		}
+		f.apply(t, journal.Entries.Set(e.Subject, e))
+	}
+	down := func(subject string) Concern {
+		return Concern{Kind: ConcernService, Severity: SeverityCritical, Stack: "shop", Subject: subject, Since: began.Add(time.Hour)}
+	}
+	all := []Concern{down("shop/web"), down("shop/db")}
+	if dateOutages(f.View(), all); !all[0].Since.Equal(began) || all[1].Since.Equal(began) {
+		t.Errorf("got %+v", all)
+	}
+}

@@ -67,6 +67,9 @@ func (c *cli) writeIncident(ctx context.Context, label string, f *api.Incident, 
 	}
 	out := c.textReport()
 	out.Headline(report.Bold, label, report.Reason(state.Reason{ID: f.Reason, Message: f.Title}))
+	if f.Kind == api.ConcernRollback { // the old version may have served all along
+		length += " for the whole update"
+	}
 	if !f.Ended.Equal(f.Began) {
 		out.Details(report.Detail{Label: "lasted", Text: length + ", " + c.describeEnd(f.Ended) + report.Margin(manifest.Duration(margin))})
 	}

@@ -57,7 +57,8 @@ func (c *cli) fullName(ctx context.Context, name string, needsService bool) (str
 func servicesCalled(s *status.StackStatus, name string) (keys []string) {
 	for _, svc := range s.Services {
 		for _, service := range slices.Concat([]string{svc.Name}, svc.Joined) {
-			if service == name || service == svc.ContainerNames[name] {
+			isOnlyReplica := name == s.Name+"-"+service+"-1" && svc.Desired <= 1 // as Compose names it
+			if service == name || service == svc.ContainerNames[name] || isOnlyReplica {
 				keys = append(keys, state.ServiceKey(s.Name, service))
 			}
 		}

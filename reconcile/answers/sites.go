@@ -1,7 +1,6 @@
 package answers
 
 import (
-	"cmp"
 	"slices"
 	"strings"
 	"time"
@@ -233,7 +232,7 @@ func Outages(v *state.View, stack string, all []state.Site) (found []Outage) {
 		isDown := site.IsDown && site.Grade == state.SiteFailing && site.Answer != state.AnswerNoTask
 		isFound := slices.ContainsFunc(found, func(o Outage) bool { return o.Why.Cause.Service == site.Service })
 		if isDown && !isFound && isServing(v, state.ServiceKey(stack, site.Service), nil) {
-			found = append(found, Outage{Why: describeWithLog(v, &site, stack), Since: cmp.Or(site.Interrupted, site.FailingSince)})
+			found = append(found, Outage{Why: describeWithLog(v, &site, stack), Since: site.FailingSince})
 		}
 	}
 	return found

@@ -39,9 +39,6 @@ func (r *round) record(id string, t *discovery.Target) {
 	case state.SiteWorking:
 		r.recordSuccess(id, t, &before)
 	case "":
-		if s.IsDown {
-			s.Interrupted = plan.Earlier(s.Interrupted, s.FailingSince)
-		}
 		clearFailure(s)
 	default:
 		if before.Grade == state.SiteWorking && s.FailingSince.IsZero() {
@@ -170,10 +167,9 @@ func (r *round) recordSuccess(id string, t *discovery.Target, before *state.Site
 	if r.isOfNewAttempt(s) {
 		site.Rejected = ""
 	}
-	if before.IsDown || !before.Interrupted.IsZero() {
+	if before.IsDown {
 		s.Recovered = w.sent
 	}
-	s.Interrupted = time.Time{}
 	w.worked = w.sent
 	s.ServedBy = w.open.attempt
 	s.Good = s.Answer

@@ -75,8 +75,6 @@ type Site struct {
 	Calls string `json:"calls,omitempty" since:"14"`
 	// Margin is how long before FailingSince the site was last seen to work.
 	Margin manifest.Duration `json:"margin,omitzero" since:"14"`
-	// Interrupted is FailingSince of an outage that a stop has interrupted, until the site works again.
-	Interrupted time.Time `json:"interrupted,omitzero" since:"15"`
 	// Recovered is when it first worked again after it was last down.
 	Recovered time.Time `json:"recovered,omitzero" since:"14"`
 	// IsProxyHung is set if the site fails because its proxy answers for no host.

@@ -137,6 +137,11 @@ func Margin(d manifest.Duration) string {
 	return fmt.Sprintf(" (began up to %.0fm earlier)", math.Ceil(d.Std().Minutes()))
 }
 
+// isCauseAt reports whether the colon at a position of an error introduces its cause, and not a list of names.
+func isCauseAt(text string, at int) bool {
+	return !isInQuotes(text, at) && !strings.HasSuffix(text[:at], "; available")
+}
+
 // isInQuotes reports whether a position of a text is between backticks or double quotes.
 func isInQuotes(text string, at int) bool {
 	return strings.Count(text[:at], "`")%2 == 1 || strings.Count(text[:at], `"`)%2 == 1
@@ -154,7 +159,7 @@ func (t Text) Error(label, message string) {
 		headline, next := api.SplitAdvice(message)
 		cause := ""
 		for at := len(headline); !fits(headline) && at > 0; {
-			if at = strings.LastIndex(headline[:at], ": "); at > 0 && fits(headline[:at]) && !isInQuotes(headline, at) {
+			if at = strings.LastIndex(headline[:at], ": "); at > 0 && fits(headline[:at]) && isCauseAt(headline, at) {
 				headline, cause = headline[:at], headline[at+len(": "):]
 			}
 		}

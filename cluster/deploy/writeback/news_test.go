@@ -92,7 +92,7 @@ func TestUnreachableRegistryIsOneWarning(t *testing.T) {
 		c.updateImage(t.Context(), j, state.Source{Name: "s"}, w.rule)
 		w.apply(updates.Set("s/"+stack+"/web", j.record))
 	}
-	if got := notices(w.View()); len(got) != 1 || !strings.Contains(got[0].Message, "blog/web, shop/web, wiki/web") {
+	if got := notices(w.View()); len(got) != 1 || !strings.Contains(got[0].Message, "of 3 services") || got[0].Stack != "blog" {
 		t.Errorf("got %+v", got)
 	}
 }

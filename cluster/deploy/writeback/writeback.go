@@ -114,13 +114,12 @@ func notices(v *state.View) (out []api.Notice) {
 	add := func(stack, id string, severity api.Severity, message string) {
 		out = append(out, api.Notice{Stack: stack, Severity: severity, Reason: state.Reason{ID: id, Message: message}})
 	}
-	failures, waiting := map[string]string{}, map[string][]string{} // by registry
+	waiting := map[string][]record{} // by registry
 	for _, records := range []state.Records[record]{updates, promotions} {
 		for name, e := range records.All(v) {
 			_, name, _ = strings.Cut(name, "/")
 			if r := e.Value; r.Error != "" && r.Unreachable != "" {
-				failures[r.Unreachable] = cmp.Or(failures[r.Unreachable], r.Error)
-				waiting[r.Unreachable] = append(waiting[r.Unreachable], name)
+				waiting[r.Unreachable] = append(waiting[r.Unreachable], r)
 			} else if r.Error != "" {
 				add(r.Stack, catalog.WritebackFailed, api.SeverityWarning, fmt.Sprintf("%s %s failed: %s", records, name, r.Error))
 			}
@@ -130,8 +129,10 @@ func notices(v *state.View) (out []api.Notice) {
 		}
 	}
 	for _, host := range state.Keys(waiting) {
-		add("", catalog.WritebackFailed, api.SeverityWarning,
-			fmt.Sprintf("registry %s cannot be asked for updates of %s: %s", host, state.ListSome(waiting[host]), failures[host]))
+		first := waiting[host][0] // its stack stands for all
+		add(first.Stack, catalog.ImageRegistry, api.SeverityWarning,
+			fmt.Sprintf("%s cannot be asked for the updates of %s: %s", host, state.Count(len(waiting[host]), "service"), first.Error))
+		out[len(out)-1].Occurrence = host
 	}
 	return out
 }

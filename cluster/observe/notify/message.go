@@ -41,6 +41,9 @@ func (n notification) size() int {
 }
 
 func (n notification) text() string {
+	if n.isRoutine() {
+		n.Severity = api.NotifySeverityInfo
+	}
 	text := fmt.Sprintf("[%s] %s", n.Severity, n.Title)
 	if n.Count > 1 {
 		text += fmt.Sprintf(" (latest of %d changes)", n.Count)

@@ -74,7 +74,8 @@ func requesterOf(requests []state.Entry[state.Event], stack string, o *state.Out
 	for _, e := range requests {
 		kind, isOwn := api.OperationKind(e.Value.Kind), e.Value.Stack == stack
 		mayApply := isOwn || e.Value.Stack == ""
-		isBefore := !e.At.After(o.Started) && o.Started.Sub(e.At) < requestLag
+		// A rollback begins its deployment in the entry that records it.
+		isBefore := e.At.Before(o.Started.Add(time.Second)) && o.Started.Sub(e.At) < requestLag
 		isCause := false
 		switch {
 		case o.Reason.ID == catalog.RolloutAborted:

@@ -20,7 +20,7 @@ func TestOutcomeNamesWhoAsked(t *testing.T) {
 		at      time.Duration
 		isNamed bool
 	}{
-		"rollback":       {state.Outcome{}, state.Event{Kind: "rollback", Stack: "shop"}, 0, true},
+		"rollback":       {state.Outcome{}, state.Event{Kind: "rollback", Stack: "shop"}, time.Millisecond, true},
 		"another stack":  {state.Outcome{}, state.Event{Kind: "rollback", Stack: "blog"}, 0, false},
 		"a later commit": {state.Outcome{}, state.Event{Kind: "unpin", Stack: "shop"}, -20 * time.Second, false},
 		"abort":          {state.Outcome{Reason: state.Reason{ID: catalog.RolloutAborted}}, state.Event{Kind: "abort", Stack: "shop"}, time.Minute, true},

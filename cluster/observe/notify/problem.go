@@ -138,7 +138,7 @@ func problemOf(v *state.View, c api.Concern) (subject string, p problem) {
 			p.Recovery = resolvedPrefix + clip.Fitted(c.Cause, maxTitle*3/4)
 		case row.Kind == kindBackup:
 			p.Kind, p.Severity = kindBackup, api.NotifySeverityError
-		case row.Repeats: // other messages vary with time
+		case row.Repeats && c.Occurrence == "": // other messages vary with time
 			p.Fingerprint, p.Recovery = shortHash(c.Message), ""
 		}
 	}

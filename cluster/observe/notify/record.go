@@ -98,8 +98,7 @@ func entryOf(key incidentKey, c api.Concern, n notification) journal.Entry {
 // addOccurrence records a recent rollback or standstill, or a warning that is sent once.
 func (r *recording) addOccurrence(subject string, o *occurrence) {
 	id := o.entryID(subject)
-	isFault := o.Severity != api.NotifySeverityInfo && o.Kind != kindDeployed && o.Reason != catalog.ImageAvailable
-	isNews := isFault && r.now.Log.Sub(o.at) < reopenWindow
+	isNews := !o.isRoutine() && o.Kind != kindDeployed && r.now.Log.Sub(o.at) < reopenWindow
 	if !isNews || slices.ContainsFunc(r.entries, func(e journal.Entry) bool { return e.ID == id }) {
 		return
 	}
@@ -181,11 +180,11 @@ func (r *recording) endOutage(e *journal.Entry, isOfService bool) {
 	if shouldServe && (isOpening || served.IsZero() && (svc.Value.Hold != "" || r.EndingOf(origin) == alerting.Unknown)) {
 		return
 	}
+	if isRecent := r.now.Wall.Sub(listened) < outageInterval; isRecent && listened.After(e.Latest) { // else it is about something else
+		served = later(served, listened)
+	}
 	if !shouldServe || served.IsZero() {
 		served = r.now.Wall
-	}
-	if r.now.Wall.Sub(listened) < 2*recordPause { // an older one is about something else
-		served = later(served, listened)
 	}
 	e.End(served)
 	isLong := func(s journal.Span) bool { return s.Ended.Sub(s.Began) > briefOutage }

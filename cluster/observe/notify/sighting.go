@@ -56,6 +56,23 @@ func (s sighting) isKnown() bool {
 	return s.last.Lasts() || s.isMilder() && !s.isOver || isPast
 }
 
+// isSentWarning reports whether a destination has got a warning. The pause of a canary is none.
+func (r *recording) isSentWarning(s sighting) bool {
+	return !s.IsPause && hasFired(r.deliveryOf(s.next, r.now.Log))
+}
+
+// firstSeen returns when a destination first saw an alert, which is before it was sent, or else the present.
+func (r *recording) firstSeen(a *alert) time.Time {
+	first := r.now.Wall
+	for name := range destinations.All(r.view) {
+		t, _ := topics.Get(r.view, name+"/"+a.key.subject)
+		if sent := t.Value.Incidents[a.key.part].Sent; sent != nil && !sent.Time.IsZero() && sent.Time.Before(first) {
+			first = sent.Time
+		}
+	}
+	return first
+}
+
 // addAlert records an error, a crash that may be over, or a warning that is sent.
 func (r *recording) addAlert(a *alert, mayBeOver bool) {
 	s := r.sight(a, mayBeOver)
@@ -67,14 +84,15 @@ func (r *recording) addAlert(a *alert, mayBeOver bool) {
 	case e.Lasts() && !e.Severity.AtLeast(next.Severity): // it has served in part so far
 		e.Restart(r.now.Wall)
 	case s.isKnown():
-	case s.isOver && s.isCovered, a.Inherited, !isError(next) && !hasFired(r.deliveryOf(next, r.now.Log)):
+	case s.isOver && s.isCovered, a.Inherited, !isError(next) && !r.isSentWarning(s):
 		return
 	case !s.isOpen() && r.isIntended(a, s.began):
 		r.interval = outageInterval
 		return
 	case s.isOpen(), r.continues(e, next, s.began):
-		isNew = !mayBeOver
+		before := e.Count
 		e.Begin(s.began)
+		isNew = !mayBeOver && e.Count > before
 	default:
 		r.entries = append([]journal.Entry{*next}, r.entries...)
 		e = &r.entries[0]
@@ -91,6 +109,9 @@ func (r *recording) startOf(a *alert, e *journal.Entry, cause string) (began tim
 	ended := e.Last().Ended
 	covers := func(at time.Time) bool { return at.Before(ended.Add(time.Second)) }
 	began = cmp.Or(a.Since.UTC(), r.now.Wall)
+	if a.Since.IsZero() && a.Severity == api.SeverityWarning {
+		began = r.firstSeen(a)
+	}
 	isExact := !a.Failed.IsZero() && (covers(began) || a.Failed.Before(began)) // a streak of failures has one Since
 	if isExact {
 		began = a.Failed
@@ -116,7 +137,7 @@ func (r *recording) refine(e, next *journal.Entry, a *alert, isNewOutage bool) {
 	switch {
 	case isClearer && e.Severity == next.Severity, !e.Severity.AtLeast(next.Severity):
 		e.Description = next.Description
-	case !a.IsWaiting() && (isClearer || a.IsCrash() || e.Reason != next.Reason):
+	case isClearer, a.IsCrash(), !a.IsWaiting() && a.Site == "" && e.Reason != next.Reason: // a site shows only a symptom
 		e.Reason, e.Cause, e.Task = next.Reason, next.Cause, next.Task
 		e.Commit = cmp.Or(next.Commit, e.Commit)
 	}

@@ -258,7 +258,9 @@ func (f *facts) endWithOutcome(p *Progress) {
 // countRollout counts the tasks of the applied release. A step of a canary ends the wait for it.
 func (f *facts) countRollout(p *Progress) {
 	p.Desired, p.Updated = 0, 0
-	if p.Reason.ID == catalog.ReasonPrune || findService(f.status, p.Reason.Cause.Service).IsUndoneEarlier {
+	cause := findService(f.status, p.Reason.Cause.Service)
+	hadFailedEarlier := cause.Bad.Commit != "" && cause.Bad != f.Outcome.Revision
+	if p.Reason.ID == catalog.ReasonPrune || cause.IsUndoneEarlier || hadFailedEarlier {
 		p.Reason = state.Reason{} // it is not about this rollout
 	}
 	p.IsWatched = slices.ContainsFunc(f.status.Services, func(svc status.ServiceStatus) bool { return svc.Step == state.StepMonitoring })

@@ -10,10 +10,11 @@ import { CommitID } from "./text";
 
 const period = 30 * 86_400_000;
 
-function concernsSite({ kind, subject, reason, severity }: Fault, { stack, service }: Site) {
+function concernsSite({ kind, subject, reason, severity, task }: Fault, { stack, service }: Site) {
   const wasMachineOff = reason === "cluster.standstill" && severity === "critical";
   const isOwn = kind === "service" && subject === `${stack}/${service}`;
-  return wasMachineOff || (isOwn && ["critical", "error"].includes(severity));
+  const wasRolledBack = kind === "rollback" && !reason.startsWith("image.") && task?.startsWith(`${stack}/${service}.`);
+  return wasMachineOff || wasRolledBack || (isOwn && ["critical", "error"].includes(severity));
 }
 
 /** Returns the part of a span that is within the bar, as fractions of its length. */
