@@ -262,7 +262,7 @@ func (c *controller) advance(ctx context.Context, name string, advance step) err
 	if e, _ := c.records.Get(c.View(), name); manifest.Hash(e.Value) == manifest.Hash(j.record) {
 		return nil
 	}
-	changes := append(j.events, c.records.Set(name, j.record))
+	changes := slices.Concat(j.events, []state.Change{c.records.Set(name, j.record)})
 	j.events = nil
 	return c.propose(ctx, changes...)
 }

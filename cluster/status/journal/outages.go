@@ -64,7 +64,7 @@ func (e *Entry) Backdate(to time.Time) {
 // setLast replaces the occurrence with the same start, or adds one.
 func (e *Entry) setLast(last Span) {
 	earlier := slices.DeleteFunc(slices.Clone(e.Outages), func(s Span) bool { return s.Began.Equal(last.Began) })
-	e.Outages = append(earlier[max(0, len(earlier)+1-MaxOutages):], last)
+	e.Outages = slices.Concat(earlier[max(0, len(earlier)+1-MaxOutages):], []Span{last})
 }
 
 func (s Span) seconds() int { return int(s.Ended.Sub(s.Began).Round(time.Second).Seconds()) }

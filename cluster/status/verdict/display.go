@@ -23,8 +23,6 @@ var (
 )
 
 // AddDisplays sets what people read of the stacks, once their health is final, and the steps that end their waits.
-//
-//inplace:ok it edits its arguments
 func AddDisplays(v *state.View, stacks []status.StackStatus, concerns []Concern) {
 	byName := make(map[string]*status.StackStatus, len(stacks))
 	for i := range stacks {
