@@ -80,7 +80,9 @@ func (c *cli) volumeBackupCmd() *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			c.scanWorkCopies(cmd.Context(), args[0])
 			backups, err := c.findBackups(cmd.Context(), args[0])
-			if err != nil {
+			if errors.Is(err, errNoBackup) && !strings.Contains(args[0], "/") {
+				return c.backUpUnlisted(cmd.Context(), args[0], err)
+			} else if err != nil {
 				return err
 			}
 			var selection api.VolumeSelection
@@ -95,6 +97,15 @@ func (c *cli) volumeBackupCmd() *cobra.Command {
 		},
 	}
 	return c.withAll(cmd, func(err error) bool { return errors.Is(err, errNoBackup) })
+}
+
+// backUpUnlisted backs up the host paths of a stack that was deployed seconds ago. If it has none, it returns unlisted.
+func (c *cli) backUpUnlisted(ctx context.Context, stack string, unlisted error) error {
+	err := c.runVolumeOperation(ctx, api.BackUpVolumes.With(api.Operation{Stack: stack}, api.VolumeSelection{}))
+	if slices.Contains([]api.Kind{api.Conflict, api.NotFound, api.Invalid}, api.KindOf(err)) {
+		return unlisted
+	}
+	return err
 }
 
 func (c *cli) volumeSnapshotsCmd() *cobra.Command {
