@@ -45,6 +45,17 @@ type occurrence struct {
 	// concern and length describe a rollback or a standstill for the record.
 	concern *api.Concern
 	length  time.Duration
+	// summarize, if set, returns the start of the message. It compares specs, which is too slow for every pass.
+	summarize func() string
+}
+
+// complete returns the notification with its whole message.
+func (o *occurrence) complete() notification {
+	n := o.notification
+	if o.summarize != nil {
+		n.Message = o.summarize() + n.Message
+	}
+	return n
 }
 
 func observe(v *state.View, e api.Evidence, logTime time.Time) *observation {
@@ -57,6 +68,7 @@ func observe(v *state.View, e api.Evidence, logTime time.Time) *observation {
 		o.accepted["source "+name] = source.Value.Accepted.Commit
 	}
 	requests := recentRequests(v)
+	slices.SortFunc(requests, func(a, b state.Entry[state.Event]) int { return a.At.Compare(b.At) })
 	o.Assessment = alerting.Assess(v, e, o.now)
 	for i := range e.Stacks {
 		status := &e.Stacks[i]
@@ -116,6 +128,7 @@ func outcomes(v *state.View, s state.Stack, result api.Verdict, requests ...stat
 	for i, o := range slices.Backward(api.DeploymentsOf(s)) {
 		var n notification
 		var failure *api.Concern
+		var summarize func() string
 		p := o.Progress
 		title := s.Name + ": " + describeOutcome(o, i == 0 && isPinnedByUser(&s))
 		completesRollback := previous.Progress.End == api.EndRolledBack && previous.To == o.Revision &&
@@ -132,8 +145,11 @@ func outcomes(v *state.View, s state.Stack, result api.Verdict, requests ...stat
 			n.Message = detailsOf(*failure)
 			n.Task = o.Reason.Task(s.Name)
 		case p.End == api.EndDeployed && !completesRollback:
-			n = describe(kindDeployed, api.NotifySeverityInfo, s.Name, title, o.Reason)
-			n.Message = summarizeDeployment(v, deployed, o)
+			n = describe(kindDeployed, api.NotifySeverityInfo, s.Name, title, state.Reason{ID: o.Reason.ID})
+			if before, after := deployed.WorkingRelease(), o.WorkingRelease(); i > 0 || result.Failure == nil {
+				took := o.Ended.Sub(o.Started).Round(time.Second)
+				summarize = func() string { return summarizeDeployment(v, before, after, took) }
+			}
 			if o.Reason.ID == catalog.ImageEarlierDigest {
 				n.Message += "\nNote: " + api.ShortCommits(o.Reason.Message) + "."
 			}
@@ -149,17 +165,28 @@ func outcomes(v *state.View, s state.Stack, result api.Verdict, requests ...stat
 			if p.Change == "" { // otherwise the commit and its author have no part in it
 				n.Commit = o.Revision.Commit
 			}
-			if user := requesterOf(requests, s.Name, &o.Outcome); user != "" {
+			if user := requesterOf(requestsAround(requests, &o.Outcome), s.Name, &o.Outcome); user != "" {
 				n.Message += "\nRequested by " + toLine(user, maxAuthor) + "."
 			}
 			identity := "" // a deployment that stalls later and recovers ends a second time
 			if n.Kind == kindDeployed && !o.Started.IsZero() {
 				identity = fmt.Sprint(o.Started.UnixNano())
 			}
-			list = append(list, occurrence{n, o.Ended, uint64(o.Ended.UnixNano()), identity, failure, o.Ended.Sub(o.Started)})
+			list = append(list, occurrence{
+				notification: n, at: o.Ended, sequence: uint64(o.Ended.UnixNano()), identity: identity,
+				concern: failure, length: o.Ended.Sub(o.Started), summarize: summarize,
+			})
 		}
 	}
 	return list
+}
+
+// requestsAround returns those of the requests, oldest first, that are close enough to a deployment to be its cause.
+func requestsAround(requests []state.Entry[state.Event], o *state.Outcome) []state.Entry[state.Event] {
+	compareTime := func(e state.Entry[state.Event], at time.Time) int { return e.At.Compare(at) }
+	first, _ := slices.BinarySearchFunc(requests, o.Started.Add(-requestLag), compareTime)
+	end, _ := slices.BinarySearchFunc(requests, later(o.Started, o.Ended).Add(time.Second), compareTime)
+	return requests[first:end]
 }
 
 func isPinnedByUser(s *state.Stack) bool {
@@ -192,9 +219,9 @@ func (n *notification) addShortcomings(result api.Verdict) {
 	}
 }
 
-func summarizeDeployment(v *state.View, before, after api.Deployment) string {
-	from, _ := v.Releases.Get(before.WorkingRelease())
-	to, _ := v.Releases.Get(after.WorkingRelease())
+func summarizeDeployment(v *state.View, before, after string, took time.Duration) string {
+	from, _ := v.Releases.Get(before)
+	to, _ := v.Releases.Get(after)
 	var changed []string
 	for _, name := range to.Value.Names() {
 		old, next := v.FindSpec(from.Value.Services[name]), v.FindSpec(to.Value.Services[name])
@@ -210,7 +237,6 @@ func summarizeDeployment(v *state.View, before, after api.Deployment) string {
 			changed = append(changed, name)
 		}
 	}
-	took := after.Ended.Sub(after.Started).Round(time.Second)
 	if len(changed) == 0 {
 		return fmt.Sprintf("Finished in %s.", took)
 	}

@@ -20,7 +20,7 @@ func TestPartialDeploymentsSaySo(t *testing.T) {
 	stack.History[0].Revision.Commit = "c2000000"
 	list := outcomes(statetest.New().View(), stack, api.Verdict{Progress: api.Progress{LeftOut: "the stopped service web"}})
 	if len(list) != 2 || list[0].Title != "shop: partly rolled back c2000000" ||
-		list[1].Message != "Finished in 1s.\nLeft out: the stopped service web." {
+		list[1].complete().Message != "Finished in 1s.\nLeft out: the stopped service web." {
 		t.Errorf("got %+v", list)
 	}
 }

@@ -118,7 +118,7 @@ func (t *topic) trackOccurrences(d destination, subject string, all []occurrence
 			t.Sequence = max(t.Sequence, e.sequence)
 			if e.identity == "" || e.identity != t.Last {
 				e.Entry = entryKey(e.Severity, "", e.sequence)
-				t.enqueue(subject, e.notification, now)
+				t.enqueue(subject, e.complete(), now)
 			}
 			t.Last = e.identity
 		}
