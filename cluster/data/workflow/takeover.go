@@ -4,9 +4,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
-	"github.com/gitopsd/gitopsd/reconcile/volumes"
 )
 
 // This file offers the rules of a move to a failover, which changes the same records without a final copy.
@@ -33,8 +33,11 @@ func (g Group) Overlaps(other Group) bool {
 // Tasks returns the sorted IDs of the remaining tasks that mount a volume.
 func (g Group) Tasks(v *state.View) (ids []string) {
 	for _, vol := range g {
-		_, tasks := volumes.Users(v, Key(vol))
-		ids = append(ids, tasks...)
+		if e := v.Volumes.Ref(Key(vol)); e != nil {
+			for _, t := range data.TasksUsing(v, e.Value) {
+				ids = append(ids, t.ID)
+			}
+		}
 	}
 	slices.Sort(ids)
 	return slices.Compact(ids)
