@@ -96,6 +96,11 @@ func NewRequestID() string {
 // HasToken reports whether the client signs in with an access token, and not through the local socket.
 func (c *Client) HasToken() bool { return c.token != "" }
 
+// Ping is [Client.Version] without the hash, for which the daemon reads its whole state.
+func (c *Client) Ping(ctx context.Context) (Version, error) {
+	return ask[Version](ctx, c, "GET", versionPath, params("hash", "false"), nil)
+}
+
 // Version returns the daemon's version and identity.
 func (c *Client) Version(ctx context.Context) (Version, error) {
 	return ask[Version](ctx, c, "GET", versionPath, nil, nil)

@@ -52,7 +52,8 @@ const (
 )
 
 var endpoints = []endpoint{
-	{pattern: "GET /v1/version", summary: "Get the daemon's version and Raft position", response: Version{}},
+	{pattern: "GET /v1/version", summary: "Get the daemon's version and Raft position", query: "hash=false",
+		response: Version{}},
 	{pattern: "GET /v1/status", summary: "Get the status of stacks and sources", query: "stack=shop",
 		response: Status{}},
 	{pattern: "GET /v1/history", summary: "Get the revision history of a stack", query: "stack!=shop",

@@ -29,7 +29,7 @@ func withFormatHeader(routes []route) []route {
 	return routes
 }
 
-// RefuseOutdatedAgent makes every request but [Client.Version] fail if the agent is older than release 0.11.0. A write
+// RefuseOutdatedAgent makes every request but that for its version fail if the agent is older than release 0.11.0. A write
 // then fails before it is sent, which costs one more request unless a read has preceded it.
 func (c *Client) RefuseOutdatedAgent() { c.needsAgentCheck.Store(true) }
 
@@ -38,7 +38,7 @@ func (c *Client) checkAgent(ctx context.Context) error {
 	if !c.needsAgentCheck.Load() {
 		return nil
 	}
-	v, err := c.Version(ctx)
+	v, err := c.Ping(ctx)
 	if err != nil {
 		return err
 	}

@@ -118,7 +118,7 @@ type wireOrigins struct {
 // rendering has produced, but none of the repository.
 func (c *Client) PlanBundle(ctx context.Context, b *manifest.Bundle) (Preview, error) {
 	if slices.ContainsFunc(b.Found, func(f manifest.FoundStack) bool { return len(f.Lacks)+len(f.Filled) > 0 }) {
-		if v, err := c.Version(ctx); err == nil && v.Format < state.InputsFormat { // an agent refuses a field that it lacks
+		if v, err := c.Ping(ctx); err == nil && v.Format < state.InputsFormat { // an agent refuses a field that it lacks
 			b = new(*b)
 			b.Found = slices.Clone(b.Found)
 			for i := range b.Found {

@@ -391,9 +391,12 @@ func decode(body io.ReadCloser, limit int64, into any) error {
 	return Invalidf("read the request: %s", clip.Marked(err.Error(), 300))
 }
 
-func (s *Server) version(*http.Request) (any, error) {
+func (s *Server) version(r *http.Request) (any, error) {
 	v := s.cfg.Backend.View()
-	out := Version{Version: s.cfg.Version, Node: s.cfg.Node, Format: v.Format, Index: v.Index, Hash: v.Hash(), At: calendarOf(v).wall(v.At)}
+	out := Version{Version: s.cfg.Version, Node: s.cfg.Node, Format: v.Format, Index: v.Index, At: calendarOf(v).wall(v.At)}
+	if r.FormValue("hash") != "false" {
+		out.Hash = v.Hash()
+	}
 	if c, ok := v.Clusters.Get("cluster"); ok {
 		out.Cluster = c.Value.Name
 		if roots, err := trust.ParseRoots([]byte(c.Value.Roots)); err == nil {

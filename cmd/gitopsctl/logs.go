@@ -91,7 +91,7 @@ func (c *cli) logs(ctx context.Context, o logsOptions) error {
 		return err
 	}
 	limited, cancel := c.limit(ctx, readLimit)
-	st, err := c.statusOf(limited, "")
+	st, err := c.statusOfTarget(limited, o.target)
 	cancel()
 	if err != nil {
 		return err

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -28,13 +29,13 @@ func (c *cli) fullName(ctx context.Context, name string, needsService bool) (str
 	}
 	ctx, cancel := c.limit(ctx, readLimit)
 	defer cancel()
-	st, _ := c.daemon().Status(ctx, "") // the command's own request reports an error
+	st, _ := c.statusOfTarget(ctx, name) // the command's own request reports an error
 	isSearched := func(s *status.StackStatus) bool { return !api.IsPreviewSource(s.Source) }
 	switch {
 	case slices.Contains(stackNames(st), name):
 		isSearched = func(s *status.StackStatus) bool { return needsService && s.Name == name }
 	case st.NoQuorum:
-		self, _ := c.daemon().Version(ctx)
+		self, _ := c.daemon().Ping(ctx)
 		isSearched = func(s *status.StackStatus) bool { return isListedFor(s, self.Node) }
 	}
 	var found []string
@@ -51,6 +52,17 @@ func (c *cli) fullName(ctx context.Context, name string, needsService bool) (str
 		return found[0], nil
 	}
 	return "", fmt.Errorf("several services are called %s; specify one of %s", name, strings.Join(found, ", "))
+}
+
+// statusOfTarget returns the status of the stack in STACK[/...]. If there is no such stack, it returns that of all,
+// which have the bare names and the suggestions.
+func (c *cli) statusOfTarget(ctx context.Context, target string) (api.Status, error) {
+	stack, _, _ := strings.Cut(target, "/")
+	st, err := c.daemon().Status(ctx, stack)
+	if _, isRefused := errors.AsType[*api.Error](err); isRefused && stack != "" {
+		return c.daemon().Status(ctx, "")
+	}
+	return st, err
 }
 
 // servicesCalled returns the keys of a stack's services that have a name, or a container of that name.

@@ -25,7 +25,7 @@ func (c *cli) findTask(ctx context.Context, name string) (status.TaskStatus, err
 // findContainer is findTask that also returns the container that is wanted, or else the joined service that the name is
 // that of.
 func (c *cli) findContainer(ctx context.Context, name, wanted string) (task status.TaskStatus, container string, err error) {
-	st, err := c.daemon().Status(ctx, "")
+	st, err := c.statusOfTarget(ctx, name)
 	if err != nil {
 		return task, "", err
 	}

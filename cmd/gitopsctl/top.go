@@ -52,7 +52,7 @@ Exit codes: 0 success, 2 error or a node did not respond.`,
 }
 
 func (c *cli) selectRunningTasks(ctx context.Context, target string) (api.LogQuery, []status.TaskStatus, error) {
-	st, err := c.daemon().Status(ctx, "")
+	st, err := c.statusOfTarget(ctx, target)
 	var q api.LogQuery
 	if err == nil && target != "" {
 		_, err = logTarget(st, target, &q)

@@ -24,8 +24,8 @@ Exit codes: 0 success, 2 error.`,
 		Example: "  gitopsctl version",
 		Args:    cobra.NoArgs,
 		RunE: c.reading(func(ctx context.Context, _ []string) error {
-			daemon, err := c.daemon().Version(ctx)
 			if c.structured() {
+				daemon, err := c.daemon().Version(ctx)
 				out := struct {
 					Client string       `json:"client"`
 					Daemon *api.Version `json:"daemon,omitempty"`
@@ -36,6 +36,7 @@ Exit codes: 0 success, 2 error.`,
 				return c.printData(out)
 			}
 			fmt.Fprintf(c.out, "gitopsctl %s\n", buildinfo.Version(version))
+			daemon, err := c.daemon().Ping(ctx)
 			if err != nil {
 				c.note("%s", err)
 				return nil

@@ -32,7 +32,7 @@ func (s Set) Await(ctx context.Context, v *state.View, node string, send func(co
 	go func() {
 		defer silence.Stop()
 		for ctxtime.Sleep(ctx, probeInterval) {
-			if _, err := client.Version(ctx); err == nil {
+			if _, err := client.Ping(ctx); err == nil {
 				silence.Reset(StallTimeout)
 			}
 		}

@@ -63,7 +63,7 @@ func (s Set) ForTask(ctx context.Context, v *state.View, task string) (*api.Clie
 	}
 	ctx, cancel := context.WithTimeout(ctx, defaultTimeout)
 	defer cancel()
-	if _, err := client.Version(ctx); err != nil {
+	if _, err := client.Ping(ctx); err != nil {
 		return nil, api.Conflictf("node %s does not respond, so nothing was started: %v", v.NodeName(target.node), err)
 	}
 	return client, nil

@@ -427,7 +427,7 @@ func (s *slot) watchHolder(ctx context.Context, l lease) {
 	defer cancel()
 	client, err := s.Peers.Client(l.Holder)
 	if err == nil {
-		_, err = client.Version(ctx)
+		_, err = client.Ping(ctx)
 	}
 	if err != nil {
 		s.report.Silent = l.Epoch
