@@ -36,13 +36,11 @@ func DeclareRollbackPlanner(plan RollbackPlanner) { planRollback = plan }
 func FindDataRollback(v *state.View, stack, revision string, old, current *manifest.Service) (DataRollback, bool) {
 	wanted := old
 	c := CheckpointLeftBy(v, stack, old)
-	users := append(MigratableDatabases(v, stack, old), state.ServiceKey(stack, old.Name))
-	isInSnapshot := slices.ContainsFunc(users, func(key string) bool { return hasSnapshot(v, key) })
 	if own := CheckpointLeftBy(v, stack, current); c == nil && own != nil {
 		wanted = current
 		c = own
 	}
-	if planRollback == nil || c == nil && !isInSnapshot {
+	if planRollback == nil || c == nil && !isInSnapshot(v, stack, old) {
 		return DataRollback{}, false
 	}
 	revisions := []string{revision}
@@ -61,6 +59,12 @@ func FindDataRollback(v *state.View, stack, revision string, old, current *manif
 		}
 	}
 	return DataRollback{}, false
+}
+
+// isInSnapshot reports whether the data of a service, or of its databases, was backed up before an update.
+func isInSnapshot(v *state.View, stack string, spec *manifest.Service) bool {
+	users := append(MigratableDatabases(v, stack, spec), state.ServiceKey(stack, spec.Name))
+	return slices.ContainsFunc(users, func(key string) bool { return hasSnapshot(v, key) })
 }
 
 func hasSnapshot(v *state.View, key string) bool {

@@ -28,6 +28,28 @@ func (x *Index) Frontends(v *state.View, stack *state.Stack) []string {
 	})
 }
 
+// WatchedFrontends returns the [Index.Frontends] of all stacks that are being deployed, each once.
+func (x *Index) WatchedFrontends(v *state.View) (names []string) {
+	deploying := map[string][]string{} // by group
+	for name, e := range v.Stacks.All() {
+		if e.Value.Outcome.Kind == "" && len(networksOf(v, &e.Value)) > 0 {
+			group := x.Group(v, &e.Value)
+			deploying[group] = append(deploying[group], name)
+		}
+	}
+	if len(deploying) == 0 {
+		return nil
+	}
+	for _, key := range x.Services(v) {
+		name := lookup.StackName(key)
+		isOther := func(stack string) bool { return stack != name }
+		if e := v.Stacks.Ref(name); e != nil && !isBeingRemoved(v, key) && slices.ContainsFunc(deploying[x.Group(v, &e.Value)], isOther) {
+			names = append(names, name)
+		}
+	}
+	return slices.Compact(names)
+}
+
 // IsBehind reports whether [Index.Frontends] of a stack has another one, given that it has routes.
 func (x *Index) IsBehind(v *state.View, stack, frontend *state.Stack) bool {
 	return stack.Name != frontend.Name && !frontend.Removing && x.Group(v, stack) == x.Group(v, frontend)

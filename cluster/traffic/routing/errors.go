@@ -170,7 +170,7 @@ func (c *errorCounter) wait(ctx context.Context, v *state.View, interval time.Du
 	ctx, cancel := context.WithTimeout(ctx, interval)
 	defer cancel()
 	for ctxtime.Sleep(ctx, busyCountInterval) {
-		if now := c.View(); now.Index != v.Index && (len(c.watchedFrontends(now)) > 0 || hasHolds(now)) {
+		if now := c.View(); now.Index != v.Index && (len(c.routed.WatchedFrontends(now)) > 0 || hasHolds(now)) {
 			return
 		}
 		for name, w := range c.watches {
@@ -180,16 +180,6 @@ func (c *errorCounter) wait(ctx context.Context, v *state.View, interval time.Du
 			}
 		}
 	}
-}
-
-// watchedFrontends returns the stacks whose routes decide the deployment of another.
-func (c *errorCounter) watchedFrontends(v *state.View) (names []string) {
-	for _, e := range v.Stacks.All() {
-		if e.Value.Outcome.Kind == "" {
-			names = append(names, c.routed.Frontends(v, &e.Value)...)
-		}
-	}
-	return names
 }
 
 // count reads the proxy's counters and stores the faults. It returns when to count again, or 0 without routes.
@@ -205,7 +195,7 @@ func (c *errorCounter) count(ctx context.Context, v *state.View) time.Duration {
 			return checkInterval // the node's loop reports a proxy that does not answer
 		}
 		interval = idleCountInterval
-		frontends = c.watchedFrontends(v)
+		frontends = c.routed.WatchedFrontends(v)
 	}
 	records, now, old := state.RouteFaults.OnNode(c.ID), c.Now().Wall, c.watches
 	c.watches = make(map[string]*routeWatch, len(stats.Routes))
