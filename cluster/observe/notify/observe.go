@@ -126,9 +126,7 @@ func describe(kind string, severity api.NotifySeverity, stack, title string, why
 func outcomes(v *state.View, s state.Stack, result api.Verdict, requests ...state.Entry[state.Event]) (list []occurrence) {
 	var previous, deployed api.Deployment
 	for i, o := range slices.Backward(api.DeploymentsOf(s)) {
-		var n notification
-		var failure *api.Concern
-		var summarize func() string
+		n := occurrence{at: o.Ended, sequence: uint64(o.Ended.UnixNano()), length: o.Ended.Sub(o.Started)}
 		p := o.Progress
 		title := s.Name + ": " + describeOutcome(o, i == 0 && isPinnedByUser(&s))
 		completesRollback := previous.Progress.End == api.EndRolledBack && previous.To == o.Revision &&
@@ -139,17 +137,15 @@ func outcomes(v *state.View, s state.Stack, result api.Verdict, requests ...stat
 				p.StillNew, p.Update, p.Now = result.StillNew, result.Update, result.Now
 				p.Versions = result.Versions
 			}
-			n = describe(kindRolledBack, api.NotifySeverityError, s.Name, title, o.Reason)
-			failure = new(p.Explained())
-			failure.Kind = api.ConcernRollback
-			n.Message = detailsOf(*failure)
+			n.notification = describe(kindRolledBack, api.NotifySeverityError, s.Name, title, o.Reason)
+			n.concern = new(p.Explained())
+			n.concern.Kind = api.ConcernRollback
+			n.Message = detailsOf(*n.concern)
 			n.Task = o.Reason.Task(s.Name)
 		case p.End == api.EndDeployed && !completesRollback:
-			n = describe(kindDeployed, api.NotifySeverityInfo, s.Name, title, state.Reason{ID: o.Reason.ID})
-			if before, after := deployed.WorkingRelease(), o.WorkingRelease(); i > 0 || result.Failure == nil {
-				took := o.Ended.Sub(o.Started).Round(time.Second)
-				summarize = func() string { return summarizeDeployment(v, before, after, took) }
-			}
+			n.notification = describe(kindDeployed, api.NotifySeverityInfo, s.Name, title, state.Reason{ID: o.Reason.ID})
+			before, after, took := deployed.WorkingRelease(), o.WorkingRelease(), n.length.Round(time.Second)
+			n.summarize = func() string { return summarizeDeployment(v, before, after, took) }
 			if o.Reason.ID == catalog.ImageEarlierDigest {
 				n.Message += "\nNote: " + api.ShortCommits(o.Reason.Message) + "."
 			}
@@ -168,14 +164,10 @@ func outcomes(v *state.View, s state.Stack, result api.Verdict, requests ...stat
 			if user := requesterOf(requestsAround(requests, &o.Outcome), s.Name, &o.Outcome); user != "" {
 				n.Message += "\nRequested by " + toLine(user, maxAuthor) + "."
 			}
-			identity := "" // a deployment that stalls later and recovers ends a second time
-			if n.Kind == kindDeployed && !o.Started.IsZero() {
-				identity = fmt.Sprint(o.Started.UnixNano())
+			if n.Kind == kindDeployed && !o.Started.IsZero() { // one that stalls later and recovers ends a second time
+				n.identity = fmt.Sprint(o.Started.UnixNano())
 			}
-			list = append(list, occurrence{
-				notification: n, at: o.Ended, sequence: uint64(o.Ended.UnixNano()), identity: identity,
-				concern: failure, length: o.Ended.Sub(o.Started), summarize: summarize,
-			})
+			list = append(list, n)
 		}
 	}
 	return list
@@ -208,11 +200,12 @@ func describeOutcome(o api.Deployment, isPinned bool) string {
 }
 
 // addShortcomings adds to the notification of a deployment what does not work, and what it has left out.
-func (n *notification) addShortcomings(result api.Verdict) {
+func (n *occurrence) addShortcomings(result api.Verdict) {
 	if result.Failure != nil {
 		n.Severity = api.NotifySeverityWarning
 		n.Title += ", but it does not work"
 		n.Message = result.Failure.Title
+		n.summarize = nil
 	}
 	if result.LeftOut != "" {
 		n.Message += "\nLeft out: " + result.LeftOut + "."
