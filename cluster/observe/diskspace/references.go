@@ -25,7 +25,11 @@ func (r references) add(key string, depth int, stacks ...string) {
 	if !isKnown || depth < ref.depth {
 		ref.depth = depth
 	}
-	ref.stacks = slices.Compact(slices.Sorted(slices.Values(slices.Concat(ref.stacks, stacks))))
+	for _, stack := range stacks {
+		if at, isListed := slices.BinarySearch(ref.stacks, stack); !isListed {
+			ref.stacks = slices.Insert(ref.stacks, at, stack)
+		}
+	}
 	r[key] = ref
 }
 
