@@ -20,6 +20,11 @@ import (
 // pushFiles renders real files with some stored variables, and accepts them as a commit.
 func (w *world) pushFiles(commit string, files map[string]string, stored ...manifest.VariableSet) {
 	w.t.Helper()
+	w.accept(accept.Intake{Source: "fleet", Bundle: w.renderFiles(commit, files, stored...), Compared: true})
+}
+
+func (w *world) renderFiles(commit string, files map[string]string, stored ...manifest.VariableSet) *manifest.Bundle {
+	w.t.Helper()
 	root := w.t.TempDir()
 	for name, text := range files {
 		name = filepath.Join(root, name)
@@ -33,7 +38,7 @@ func (w *world) pushFiles(commit string, files map[string]string, stored ...mani
 	if err != nil || manifest.HasErrors(b.Problems) {
 		w.t.Fatal(err, b.Problems)
 	}
-	w.accept(accept.Intake{Source: "fleet", Bundle: b, Compared: true})
+	return b
 }
 
 func shopWith(keys string) map[string]string {
@@ -59,6 +64,8 @@ func TestMissingInputs(t *testing.T) {
 		"directory like one":   {`volumes: ["./wiki.js/:/wiki"]`, ""},
 		"data directory":       {`volumes: ["./data:/data"]`, ""},
 		"nothing fills it":     {`volumes: ["./certs:/certs:ro"]`, empty},
+		"unknown driver":       {"volumes: [\"db:/data\"]}\nvolumes:\n  db: {driver: rexray", missing},
+		"unused driver":        {"init: true}\nvolumes:\n  db: {driver: rexray", ""},
 		"another service does": {"volumes: [\"./certs:/certs:ro\"]}\n  acme: {image: \"acme:1\", volumes: [\"./certs:/out\"]", ""},
 	} {
 		for _, isNew := range []bool{true, false} {
@@ -108,7 +115,7 @@ func TestSuppliedInputHoldsWhenItIsLostAgain(t *testing.T) {
 
 func TestUpgradeRecordsWhatAStackAlreadyLacks(t *testing.T) {
 	w, run := threeNodes(t)
-	const keys = `command: [redis, "${PASSWORD}"]`
+	const keys = `command: [redis, "${PASSWORD}"], volumes: ["db:/data"]}` + "\nvolumes:\n  db: {driver: rexray"
 	w.pushFiles("c1", shopWith("init: true"))
 	run("settle", "")
 	source, _ := w.view().Sources.Get("fleet")

@@ -105,3 +105,18 @@ func TestUpgradeKeepsAStackThatUsesTheCommit(t *testing.T) {
 		}
 	}
 }
+
+// Up to reading 5, a scheduled run of a Compose file was retried without a restart policy.
+func TestUpgradeKeepsTheRetriesOfASchedule(t *testing.T) {
+	for commit, want := range map[string]manifest.RestartCondition{"c1": manifest.RestartOnFailure, "c2": manifest.RestartNever} {
+		w := newSourceWorld(t)
+		w.pushFiles("c1", shopWith(`restart: on-failure, x-gitops: {schedule: "@daily"}`))
+		source := w.view().Sources.Ref("fleet").Value
+		source.Reading = 5
+		w.put(state.Set("fleet", source))
+		b := w.renderFiles(commit, shopWith(`x-gitops: {schedule: "@daily"}`))
+		if got := compat.KeepDeployed(w.view(), b, true).Stacks[0].Services[0].Restart.Condition; got != want {
+			t.Errorf("commit %s: it restarts %s, want %s", commit, got, want)
+		}
+	}
+}

@@ -30,6 +30,8 @@ var inputAdvice = []struct {
 		"files at %s: correct the mount's path, commit the files, or use a host path"},
 	{manifest.InputBuildEnv, catalog.InputMissing, "a build would lack %s, whose values are stored outside Git: " +
 		"pass them under build.args or build.secrets, and list the file in .dockerignore"},
+	{manifest.InputPlugin, catalog.InputMissing, "the volume driver %s is not enabled, so a service would get a local " +
+		"directory in place of its data: install the plugin, and list it under volumePlugins in gitops.yaml"},
 }
 
 // checkMissingInputs holds each such stack.

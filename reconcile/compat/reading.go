@@ -20,7 +20,8 @@ const closedExposuresReading = 1
 
 // composeReading is the last reading that changed what Compose files become. Later corrections, such as the order of
 // a service that writes to a repository mount, restart nothing and must apply without a commit. Reading 5 also
-// changed the stacks that use GITOPS_COMMIT, and reading 6 those with an unset $PWD as a default.
+// changed the stacks that use GITOPS_COMMIT, and reading 6 those with an unset $PWD as a default or with
+// a schedule, whose runs were retried.
 const composeReading = 1
 
 // KeepDeployed returns the bundle with the deployed version of each stack that only an upgrade of gitopsd would change.
@@ -47,7 +48,8 @@ func KeepDeployed(v *state.View, b *manifest.Bundle, isFirst bool) *manifest.Bun
 		i := slices.IndexFunc(b.Stacks, func(s manifest.Stack) bool { return s.Name == found.Name })
 		isCompose := i >= 0 && b.Stacks[i].Format == ""
 		hadUnset := slices.ContainsFunc(old.Wanted.Problems, func(p manifest.Problem) bool { return p.Rule == "variable-unset" })
-		if held == "" && isCompose && src.Value.Reading >= composeReading && !found.UsesCommit && !hadUnset {
+		mayDiffer := !isCompose || found.UsesCommit || hadUnset || slices.ContainsFunc(b.Stacks[i].Services, isScheduledOnce)
+		if held == "" && src.Value.Reading >= composeReading && !mayDiffer {
 			continue
 		}
 		notice := manifest.Problem{Severity: manifest.Notice, Rule: manifest.RuleKept, Stack: found.Name, Message: keptText}
@@ -74,6 +76,10 @@ func KeepDeployed(v *state.View, b *manifest.Bundle, isFirst bool) *manifest.Bun
 		}
 	}
 	return out
+}
+
+func isScheduledOnce(s manifest.Service) bool {
+	return s.Schedule != nil && s.Restart.Condition == manifest.RestartNever
 }
 
 const keptText = "this version of gitopsd reads the stack's files differently; it stays as deployed until the next commit " +

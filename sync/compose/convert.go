@@ -97,7 +97,7 @@ func (c *converter) convertStack() bool {
 	sealer.Seal()
 	c.markWorkCopies() // after Finish, like the next six, so that an upgrade does not run the hooks again
 	c.nestWrittenPaths()
-	c.runAwaitedJobsOnce()
+	c.runJobsOnce()
 	c.applyDefaultOrder()
 	c.ApplyDefaultBackup()
 	c.markContainerFiles(parts)
@@ -127,14 +127,14 @@ func findAwaited(parts map[string]*part) map[string]bool {
 	return out
 }
 
-// runAwaitedJobsOnce gives the jobs under depends_on the default of Docker Compose, instead of Swarm's endless retries. A
-// migration that has failed halfway may damage data if it is repeated.
-func (c *converter) runAwaitedJobsOnce() {
+// runJobsOnce gives scheduled jobs and those under depends_on the default of Docker Compose, instead of Swarm's retries.
+// A migration or a mailing that has failed halfway may do damage if it is repeated.
+func (c *converter) runJobsOnce() {
 	for i := range c.Out.Services {
 		s := &c.Out.Services[i]
 		in := c.project.Services[s.Name]
 		hasPolicy := in.Restart != "" || in.Deploy != nil && in.Deploy.RestartPolicy != nil
-		if s.Job() && s.Schedule == nil && !hasPolicy && c.isAwaited(s.Name) {
+		if !hasPolicy && (s.Schedule != nil || s.Job() && c.isAwaited(s.Name)) {
 			s.Restart = manifest.RestartPolicy{Condition: manifest.RestartNever}
 		}
 	}

@@ -41,6 +41,9 @@ func (c *converter) volumes() {
 				driver, "", "volume driver %s is not enabled, so volume %s is local and pins its services to one "+
 					"node; install its plugin and list it under volumePlugins: in gitops.yaml", in.Driver, key)
 			v.Options = nil
+			if c.users(key) > 0 {
+				c.Lack(manifest.InputPlugin, in.Driver)
+			}
 		case swarmTemplate.MatchString(v.Name):
 			c.Errorf("volume-template", driver, "volume %s of a plugin has a templated name; use a fixed name", key)
 		default:

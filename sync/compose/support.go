@@ -147,7 +147,7 @@ var supportTable = []support{
 	{"services.*.pull_refresh_after", idle, "",
 		"images are not refreshed by age; change the tag or run `gitopsctl refresh`"},
 	{"services.*.read_only", works, "", ""},
-	{"services.*.restart", works, "", "default: on-failure, or no for a job under depends_on"},
+	{"services.*.restart", works, "", "default: on-failure, or no for a schedule and a job under depends_on"},
 	{"services.*.runtime", works, "", "runc, nvidia (through CDI), or a containerd shim such as io.containerd.runsc.v1"},
 	{"services.*.scale", works, "", ""},
 	{"services.*.secrets", works, "[].source [].target [].uid [].gid [].mode", "on a tmpfs"},
@@ -193,7 +193,7 @@ var supportTable = []support{
 	{"networks.*.name", works, "", ""},
 
 	{"volumes", works, "*", ""},
-	{"volumes.*.driver", works, "", "local, or a plugin listed under volumePlugins in gitops.yaml; others fall back to local with a notice"},
+	{"volumes.*.driver", works, "", "local, or a plugin listed under volumePlugins in gitops.yaml; others wait for approval, and are then local"},
 	{"volumes.*.driver_opts", works, "*", "NFS, CIFS, tmpfs and bind options of the local driver; a bind needs an absolute device, without $PWD"},
 	{"volumes.*.external", works, "name", ""},
 	{"volumes.*.labels", works, "*", ""},

@@ -15,4 +15,5 @@ const (
 	InputFile      InputKind = "file"      // the source of a data mount that is named like a file
 	InputDirectory InputKind = "directory" // the source of a read-only data mount that no service writes
 	InputBuildEnv  InputKind = "build-env" // the repository path of a stored env file that a build would copy
+	InputPlugin    InputKind = "plugin"    // the driver of a mounted volume, which volumePlugins does not list
 )

@@ -38,7 +38,7 @@ type File struct {
 
 	StrictVariables bool `yaml:"strictVariables" doc:"Fail a stack that uses an unset variable without a default. Default false."`
 
-	VolumePlugins []string `yaml:"volumePlugins" doc:"Volume drivers that the nodes have a plugin for. Volumes with other drivers are local."`
+	VolumePlugins []string `yaml:"volumePlugins" doc:"Volume drivers that the nodes have a plugin for. A volume with another driver needs approval, and is then local."`
 
 	AllowFrom map[string][]string `yaml:"allowFrom" doc:"Client addresses or CIDRs by ingress class, gateway or Service/NAME. [all] admits everyone, and [] nobody."`
 
