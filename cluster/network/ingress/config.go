@@ -22,17 +22,18 @@ type config struct {
 	hosts    map[string]*site
 	internal map[netip.AddrPort]*site
 
-	keyPairs map[string]*tls.Certificate // by PEM text
-	backends map[Backend]*backend
-	versions map[string]*versionCounters
-	counters map[routeID]*routeCounters // by URL
-	states   map[routeID]*routeState    // by match
-	activity map[string]*activity       // by service
-	waits    map[string]*time.Duration  // the uptime at which each ends, by successor
-	splits   map[routeID]*split
-	limiters map[limiterID]*rateLimiter
-	replaced chan struct{} // closed when the next table is in force
-	retired  []*backend    // may still have requests in progress; only Update uses it
+	keyPairs   map[string]*tls.Certificate // by PEM text
+	backends   map[Backend]*backend
+	versions   map[string]*versionCounters
+	counters   map[routeID]*routeCounters // by URL
+	states     map[routeID]*routeState    // by match
+	activity   map[string]*activity       // by service
+	waits      map[string]*time.Duration  // the uptime at which each ends, by successor
+	splits     map[routeID]*split
+	limiters   map[limiterID]*rateLimiter
+	identities map[string][]string // by service, the headers that only forwardAuth may set
+	replaced   chan struct{}       // closed when the next table is in force
+	retired    []*backend          // may still have requests in progress; only Update uses it
 }
 
 type routeID struct{ service, name string }
@@ -86,19 +87,20 @@ func inherit[K comparable, V any](next, previous map[K]*V, key K) *V {
 
 func compile(t *Table, old *config) (*config, error) {
 	c := &config{
-		Table:    t,
-		hosts:    map[string]*site{},
-		internal: map[netip.AddrPort]*site{},
-		keyPairs: map[string]*tls.Certificate{},
-		backends: map[Backend]*backend{},
-		versions: map[string]*versionCounters{},
-		counters: map[routeID]*routeCounters{},
-		states:   map[routeID]*routeState{},
-		activity: map[string]*activity{},
-		waits:    map[string]*time.Duration{},
-		splits:   map[routeID]*split{},
-		limiters: map[limiterID]*rateLimiter{},
-		replaced: make(chan struct{}),
+		Table:      t,
+		hosts:      map[string]*site{},
+		internal:   map[netip.AddrPort]*site{},
+		keyPairs:   map[string]*tls.Certificate{},
+		backends:   map[Backend]*backend{},
+		versions:   map[string]*versionCounters{},
+		counters:   map[routeID]*routeCounters{},
+		states:     map[routeID]*routeState{},
+		activity:   map[string]*activity{},
+		waits:      map[string]*time.Duration{},
+		splits:     map[routeID]*split{},
+		limiters:   map[limiterID]*rateLimiter{},
+		identities: map[string][]string{},
+		replaced:   make(chan struct{}),
 	}
 	pools, empty := map[string]*pool{}, &pool{stable: &group{}, canary: &group{}}
 	for key, p := range t.Pools {
@@ -109,6 +111,7 @@ func compile(t *Table, old *config) (*config, error) {
 		r.pool, r.errorPool = cmp.Or(pools[r.Pool], empty), cmp.Or(pools[r.ErrorPool], empty)
 		for _, rule := range r.rules {
 			rule.authPool = cmp.Or(pools[rule.AuthPool], empty)
+			c.addIdentities(r.Service, rule.ForwardAuth)
 		}
 		if err := r.compilePattern(); err != nil {
 			return nil, fmt.Errorf("compile the path of a route of %s: %w", r.Service, err)
@@ -133,6 +136,19 @@ func compile(t *Table, old *config) (*config, error) {
 		}
 	}
 	return c, nil
+}
+
+// addIdentities records the headers that a service trusts. It verifies credentials itself, so clients may send those.
+func (c *config) addIdentities(service string, auth *manifest.ForwardAuth) {
+	if auth == nil {
+		return
+	}
+	for _, name := range auth.CopyHeaders {
+		isCredential := name == "Authorization" || name == "Cookie"
+		if !isCredential && !slices.Contains(c.identities[service], name) {
+			c.identities[service] = append(c.identities[service], name)
+		}
+	}
 }
 
 func (c *config) group(g Group, old *config) *group {

@@ -220,6 +220,11 @@ func (x *exchange) forward() {
 }
 
 func (x *exchange) rewrite(r *httputil.ProxyRequest) {
+	if x.site == nil { // a task could send the headers to the service directly
+		for _, name := range x.config.identities[x.route.Service] {
+			replaceHeader(r.Out.Header, name, nil)
+		}
+	}
 	u := r.Out.URL
 	u.Scheme, u.RawQuery = "http", r.In.URL.RawQuery
 	if prefix := x.route.Path; x.route.StripPrefix && prefix != "" {

@@ -256,6 +256,24 @@ func TestForwardAuth(t *testing.T) {
 	r.expect("503", "GET a.test/b", "Cookie", "s=1")
 }
 
+func TestIdentityOfAClientIsDroppedOnOtherRoutesOfTheService(t *testing.T) {
+	login := manifest.Route{ForwardAuth: &manifest.ForwardAuth{CopyHeaders: []string{"Remote-User", "Authorization"}}}
+	app := echo(t, "app", "Remote-User", "Remote_User", "Authorization")
+	for _, isNamedRule := range []bool{false, true} {
+		table := tableOf(manifest.Route{Path: "/api"}, app).with(login, app).with(manifest.Route{Host: "b.test"}, app).
+			with(manifest.Route{Path: "/bot", Filters: &manifest.Filters{RequestHeaders: map[string]string{"Remote-User": "bot"}}}, app)
+		table.Routes[2].Service = "shop/other"
+		if isNamedRule {
+			table.Routes[1].ForwardAuth, table.Routes[1].Rules = nil, []Route{{Route: login}}
+		}
+		r := newRig(t, table)
+		sent := []string{"Remote-User", "x", "Remote_User", "y", "Authorization", "token"}
+		r.expect("200 app /api [] [] [token]", "GET a.test/api", sent...)
+		r.expect("200 app /bot [bot] [] [token]", "GET a.test/bot", sent...)
+		r.expect("200 app / [x] [y] [token]", "GET b.test/", sent...) // another proxy may have set them
+	}
+}
+
 // duplex serves a stream that echoes lines after a WebSocket handshake.
 func duplex(t *testing.T) Backend {
 	return serve(t, func(w http.ResponseWriter, r *http.Request) {
