@@ -113,7 +113,7 @@ func explainLoss(files volumes.WrittenFiles, node string, was manifest.Mount, ne
 	}
 	changed, err := open.ChangedFiles(was, *next)
 	verb := "replaces"
-	if isUncertain := err != nil || len(files.Files) >= volumes.MaxWrittenFiles; isUncertain {
+	if err != nil {
 		verb = "may replace"
 	} else {
 		changed = slices.DeleteFunc(changed, func(name string) bool {

@@ -40,7 +40,7 @@ func (c *workCopy) noteDeployed(endedAt func() time.Time) error {
 	return c.save()
 }
 
-// FindDiscardedEdit returns the path, from the stack's directory, of a text file whose edit the files with a digest would
+// FindDiscardedEdit returns the path, from the stack's directory, of a file whose edit the files with a digest would
 // discard, or "". Those of the file's own deployment do not count. fetch is like [Version.Fetch].
 func (s *Store) FindDiscardedEdit(k Key, digest string, fetch func(digest string) (string, error)) (string, error) {
 	copies, unlock, err := s.open(s.dirOf(k))
@@ -74,7 +74,7 @@ func (c *workCopy) findDiscardedEdit(digest string, fetch func(digest string) (s
 	defer root.Close()
 	for _, name := range slices.Sorted(maps.Keys(next)) {
 		was := c.Files[name]
-		if was.content == next[name].content || was.IsNew || isBlank(root, name) || isBinary(root, name) {
+		if was.content == next[name].content || was.IsNew || isBlank(root, name) {
 			continue
 		}
 		sum, err := sumOf(root, name)
