@@ -143,12 +143,16 @@ func KeepsDataInMemory(v *state.View, key string) bool {
 // two of its versions may use them.
 func OwnDatabases(v *state.View, stack string, client *manifest.Service) []string {
 	_, isPreview := state.ParentSource(lookup.Stack(v, stack).Source)
-	overlaps := !data.HasOneReplica(client) || client.Update.StartFirst || len(client.Canary) > 0 || client.BlueGreen != nil
 	awaitsJob := slices.ContainsFunc(client.DependsOn, func(d manifest.Dependency) bool { return d.Condition == manifest.Completed })
-	if isPreview || overlaps || client.Update.FailureAction != "" || awaitsJob || len(images.AwaitedJobs(v, stack, client.Name)) > 0 {
+	if isPreview || mayOverlap(client) || client.Update.FailureAction != "" || awaitsJob || len(images.AwaitedJobs(v, stack, client.Name)) > 0 {
 		return nil
 	}
 	return slices.DeleteFunc(MigratableDatabases(v, stack, client), func(key string) bool { return KeepsDataInMemory(v, key) })
+}
+
+// mayOverlap reports whether a service declares that two of its versions may run side by side.
+func mayOverlap(spec *manifest.Service) bool {
+	return !data.HasOneReplica(spec) || spec.Update.StartFirst || len(spec.Canary) > 0 || spec.BlueGreen != nil
 }
 
 // SoleDatabases is [OwnDatabases] for a task that has no files of its own.

@@ -29,7 +29,7 @@ func hasStarted(t *rollout.Task) bool {
 	return exited || r.Running() || !t.Done.IsZero() || (r.Phase == state.PhaseWaiting && converge.HasBegun(*r))
 }
 
-// MayHaveMigrated reports whether an image other than the stable one has run on the local data of
+// MayHaveMigrated reports whether an image other than the stable one has run on the files of
 // a service, or on its database.
 func MayHaveMigrated(v *state.View, key string, svc *state.Service) bool {
 	if svc.Migrated || svc.Stable == svc.Target {
@@ -86,7 +86,7 @@ func stableSince(stack *state.Stack) time.Time {
 // oldVersion is a spec that has run in a stack.
 type oldVersion struct{ stack, hash string }
 
-// ranNewImageOnData reports whether a task has run an image that the old spec lacks, on local data or on a database of
+// ranNewImageOnData reports whether a task has run an image that the old spec lacks, on its files or on a database of
 // both.
 func ranNewImageOnData(v *state.View, t state.Task, old oldVersion) bool {
 	return ranNewImageOnFiles(v, t, old) || ranNewImageOnDatabase(v, t, old)
@@ -120,6 +120,9 @@ func hasNewImageOnDatabase(v *state.View, t state.Task, old oldVersion) bool {
 // ownFiles returns the mounts of a task whose data a new image may migrate.
 func ownFiles(v *state.View, t *state.Task, spec *manifest.Service) []data.Mount {
 	mounts := data.Stored(v, data.StackOfTask(v, t), spec, lookup.Report(v, t.ID).Volumes)
+	if isSingleWriter := !mayOverlap(spec) && !spec.ShareData; isSingleWriter {
+		return mounts
+	}
 	return slices.DeleteFunc(mounts, func(m data.Mount) bool { return !m.Kind.Has(manifest.GuardMigration) })
 }
 

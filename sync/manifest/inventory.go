@@ -53,7 +53,7 @@ var inventory = map[DataKind]map[Guard]string{
 	DataShared: {
 		GuardOverlap:   guarded,
 		GuardApproval:  guarded,
-		GuardMigration: "Rolled back, with a warning",
+		GuardMigration: "Only with a single writer",
 		GuardNode:      "Not needed",
 		GuardBackup:    "Named as left out",
 		GuardMove:      "Not needed",

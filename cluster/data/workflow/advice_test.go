@@ -99,3 +99,18 @@ func TestWarningNamesAllDataThatAVersionMayHaveChanged(t *testing.T) {
 	w.push("b", withTag(text, "crash"))
 	w.expectText(w.shopStatus().Outcome.Reason.Message, "may have changed the data of db, redis")
 }
+
+func TestOldImageDoesNotReturnToTheSharedStorageOfASingleWriter(t *testing.T) {
+	for keys, want := range map[string]state.OutcomeKind{
+		"": state.Stalled, "replicas=2": state.RolledBack, "action=rollback": state.RolledBack,
+	} {
+		text := "shop\n  app app:TAG shared=/mnt/nas " + keys
+		w := newUndoWorld(t, withTag(text, "1"))
+		w.push("b", withTag(text, "crash"))
+		if got := w.view().Stacks.Ref("shop").Value.Outcome; got.Kind != want {
+			t.Errorf("%q: got %s (%s), want %s", keys, got.Kind, got.Reason.Message, want)
+		} else if want == state.Stalled {
+			w.expectText(w.nextStep(), "push a fix, or run `gitopsctl abort shop/app` to roll back anyway")
+		}
+	}
+}
