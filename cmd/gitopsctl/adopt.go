@@ -62,7 +62,7 @@ Exit codes: 0 success, 2 error.`,
 	f.BoolVar(&o.Copy, "copy", false, "copy relative data paths out of the checkout, instead of using them in place")
 	f.BoolVar(&o.dryRun, "dry-run", false, "print the preview and change nothing")
 	f.BoolVarP(&o.yes, "yes", "y", false, "do not prompt for confirmation")
-	f.BoolVar(&o.Force, "force", false, "accept differences from the commit, lost files, and unhealthy or cut-off containers")
+	f.BoolVar(&o.Force, "force", false, "accept differences from the commit, lost files or firewall rules, and unhealthy or cut-off containers")
 	f.BoolVar(&o.undo, "undo", false, "return to Docker after an adoption that succeeded or was killed")
 	f.StringVar(&o.Stack, "stack", "", "`name` of the stack (default: the project's name)")
 	f.StringVar(&o.Source, "source", "", "`name` of the source that has the stack, if there are several")
@@ -147,10 +147,12 @@ func copiedPaths(previews []adopt.Preview) string {
 
 // warnAboutAdoption prints the warnings of a preview, and returns the names of its projects.
 func (c *cli) warnAboutAdoption(previews []adopt.Preview, skipped []string) string {
-	var names, rules []string
+	var names, rules, risks []string
 	var isInCheckout, isCopied bool
 	for _, p := range previews {
-		names, rules = append(names, p.Project), append(rules, p.StaleRules...)
+		names = append(names, p.Project)
+		rules = append(rules, p.StaleRules...)
+		risks = append(risks, p.Risks...)
 		for _, d := range p.Data {
 			isInCheckout = isInCheckout || d.Action == adopt.InPlace && d.Kind == "path"
 			isCopied = isCopied || d.Action == adopt.Copy || len(d.Ignored) > 0
@@ -166,6 +168,9 @@ func (c *cli) warnAboutAdoption(previews []adopt.Preview, skipped []string) stri
 		c.note("staying in Docker, because no source has a stack of that name for this machine: %s", strings.Join(skipped, ", "))
 	}
 	for _, rule := range slices.Compact(slices.Sorted(slices.Values(rules))) {
+		if slices.ContainsFunc(risks, func(risk string) bool { return strings.HasSuffix(risk, rule) }) {
+			continue
+		}
 		c.note("warning: this firewall rule names a Docker bridge or address and will not apply to the stacks' "+
 			"ports; match the outer interface and the published port instead: %s", rule)
 	}

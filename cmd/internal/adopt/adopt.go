@@ -58,6 +58,7 @@ type move struct {
 	local   compose.StackSurvey
 	values  []manifest.VariableSet // to store
 	ignored []string               // see [project.ignored]
+	voided  []string               // see [host.voidedRules]
 	preview Preview
 	layout  api.Layout
 	plan    *plan

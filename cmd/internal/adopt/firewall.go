@@ -1,17 +1,22 @@
 package adopt
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"net/netip"
 	"os/exec"
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
 var (
 	administratorRule = regexp.MustCompile(`^-A (DOCKER-USER|ufw-(user|before|after)-forward) `)
 	dockerBridge      = regexp.MustCompile(`^(docker0|docker\+|br-\+|br\+|br-[0-9a-f]{12})$`)
+	allowingRule      = regexp.MustCompile(` -j (ACCEPT|RETURN|LOG)( |$)`)
 )
 
 // readFilterRules returns the filter table of both iptables backends. A missing program has no rules.
@@ -43,4 +48,27 @@ func (h *host) staleRules(rules string, kept []string) (out []string) {
 		}
 	}
 	return out
+}
+
+// voidedRules returns those of the stale rules that may deny traffic of a project's containers.
+func (h *host) voidedRules(stale []string, p *project) []string {
+	namesOwnNetwork := func(word string) bool {
+		return slices.ContainsFunc(p.containers, func(c container) bool {
+			return slices.ContainsFunc(state.Keys(c.NetworkSettings.Networks), func(name string) bool {
+				return h.networks[name].isMatchedBy(word)
+			})
+		})
+	}
+	return slices.DeleteFunc(slices.Clone(stale), func(rule string) bool {
+		return allowingRule.MatchString(rule) || !slices.ContainsFunc(strings.Fields(rule), namesOwnNetwork)
+	})
+}
+
+// isMatchedBy reports whether a word of a rule names the interface or an address of a bridge network.
+func (n network) isMatchedBy(word string) bool {
+	bridge := cmp.Or(n.Options["com.docker.network.bridge.name"], fmt.Sprintf("br-%.12s", n.ID))
+	start, isWildcard := strings.CutSuffix(word, "+")
+	prefix, _ := netip.ParsePrefix(word)
+	isInterface := word == bridge || isWildcard && strings.HasPrefix(bridge, start)
+	return n.Driver == "bridge" && (isInterface || prefix.Overlaps(n.gateway()))
 }

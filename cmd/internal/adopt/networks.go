@@ -19,7 +19,7 @@ import (
 
 // network holds the fields of `docker network inspect` that recreate a network.
 type network struct {
-	Name, Driver                     string
+	ID, Name, Driver                 string
 	Internal, Attachable, EnableIPv6 bool
 	Options, Labels                  map[string]string
 	IPAM                             struct{ Config []pool }

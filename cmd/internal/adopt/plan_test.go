@@ -135,6 +135,31 @@ func TestStaleRules(t *testing.T) {
 	}
 }
 
+func TestRuleThatNoLongerDeniesIsARisk(t *testing.T) {
+	n := network{ID: "0123456789abcdef", Driver: "bridge"}
+	n.IPAM.Config = []pool{{Subnet: "172.18.0.0/16"}}
+	var web container
+	web.NetworkSettings.Networks = map[string]endpoint{"shop": {}}
+	for rule, isRisk := range map[string]bool{
+		"-A DOCKER-USER -o br-0123456789ab -j DROP":                   true,
+		"-A DOCKER-USER -o br-+ -j my-filter":                         true,
+		"-A DOCKER-USER -s 172.18.0.0/16 -d 192.168.0.0/16 -j REJECT": true,
+		"-A DOCKER-USER -o br-ffffffffffff -j DROP":                   false,
+		"-A DOCKER-USER -o docker0 -j DROP":                           false,
+		"-A DOCKER-USER -s 172.16.0.0/12 -j RETURN":                   false,
+		"-A DOCKER-USER ! -s 192.0.2.0/24 -i eth0 -j DROP":            false,
+	} {
+		m := &move{project: &project{containers: []container{web}}}
+		a := Adoption{host: &host{networks: map[string]network{"shop": n}}, moves: []*move{m}}
+		a.describeNetworks(rule + "\n")
+		m.project.containers = nil // Docker is not asked for their files
+		a.describeRisks(t.Context(), m)
+		if err := a.checkRisks(); (err != nil) != isRisk {
+			t.Errorf("%s: got %v", rule, err)
+		}
+	}
+}
+
 func TestStartOrder(t *testing.T) {
 	got := ""
 	for _, c := range inStartOrder([]container{

@@ -36,7 +36,7 @@ type Preview struct {
 	Leftovers []Leftover `json:"leftovers,omitempty"`
 	// Denied has what policy is known to deny in the stack. Run fails on that.
 	Denied []string `json:"denied,omitempty"`
-	// Risks describes the data and service that would be lost. Run fails on them without [Options.Force].
+	// Risks describes the data, service and protection that would be lost. Run fails on them without [Options.Force].
 	Risks []string `json:"risks,omitempty"`
 }
 
@@ -163,6 +163,7 @@ func (a *Adoption) describeNetworks(rules string) {
 		for _, c := range m.project.containers {
 			m.preview.Ports = append(m.preview.Ports, c.ports()...)
 		}
+		m.voided = a.host.voidedRules(stale, m.project)
 		if len(m.preview.Ports) > 0 {
 			m.preview.StaleRules = stale
 		}

@@ -20,7 +20,7 @@ import (
 )
 
 // This file finds what a cutover would lose although the commit matches: the service of an unhealthy container,
-// and the files in a container's writable layer.
+// the files in a container's writable layer, and the effect of a firewall rule.
 
 const (
 	// startupTime is how long an entrypoint may take to generate its files. A new task generates them again.
@@ -160,6 +160,10 @@ func (a *Adoption) describeRisks(ctx context.Context, m *move) {
 				"pass them under build.args or build.secrets, and list the file in .dockerignore")
 		}
 	}
+	for _, rule := range m.voided {
+		p.Risks = append(p.Risks, "a firewall rule names a Docker bridge or address, and would no longer protect "+m.name+
+			"; match the outer interface and the published port instead: "+rule)
+	}
 	p.Risks = slices.DeleteFunc(p.Risks, func(risk string) bool { return risk == "" })
 }
 
@@ -168,7 +172,7 @@ func (a *Adoption) checkRisks() error {
 	for _, m := range a.moves {
 		risks = append(risks, m.preview.Risks...)
 	}
-	return a.accept("the cutover would lose data or service", risks)
+	return a.accept("the cutover would lose data, service or protection", risks)
 }
 
 // recheckRisks covers the time that the confirmation and the builds took.
