@@ -163,7 +163,7 @@ const UnsavedDataHint = "the service needs `x-gitops: backup` or a default in gi
 
 // VolumeSelection limits a backup to the replicas that use some volumes.
 type VolumeSelection struct {
-	Volumes []string `json:"volumes,omitempty"` // keys; empty means the whole stack
+	Volumes []string `json:"volumes,omitempty"` // keys of volumes or services; empty means the whole stack
 }
 
 // VolumeMove holds the options of [MoveVolume].

@@ -80,7 +80,7 @@ func (c *cli) volumeBackupCmd() *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			c.scanWorkCopies(cmd.Context(), args[0])
 			backups, err := c.findBackups(cmd.Context(), args[0])
-			if errors.Is(err, errNoBackup) && !strings.Contains(args[0], "/") {
+			if errors.Is(err, errNoBackup) {
 				return c.backUpUnlisted(cmd.Context(), args[0], err)
 			} else if err != nil {
 				return err
@@ -89,8 +89,11 @@ func (c *cli) volumeBackupCmd() *cobra.Command {
 			for _, b := range backups {
 				selection.Volumes = append(selection.Volumes, volumeKeys(b.Volumes)...)
 			}
-			if args[0] == backups[0].Stack { // also what was too large the last time
+			switch args[0] { // also what is not listed yet, or was too large the last time
+			case backups[0].Stack:
 				selection.Volumes = nil
+			case state.ServiceKey(backups[0].Stack, backups[0].Service):
+				selection.Volumes = append(selection.Volumes, args[0])
 			}
 			return c.runVolumeOperation(cmd.Context(), api.BackUpVolumes.With(api.Operation{Stack: backups[0].Stack},
 				selection))
@@ -99,9 +102,18 @@ func (c *cli) volumeBackupCmd() *cobra.Command {
 	return c.withAll(cmd, func(err error) bool { return errors.Is(err, errNoBackup) })
 }
 
-// backUpUnlisted backs up the host paths of a stack that was deployed seconds ago. If it has none, it returns unlisted.
-func (c *cli) backUpUnlisted(ctx context.Context, stack string, unlisted error) error {
-	err := c.runVolumeOperation(ctx, api.BackUpVolumes.With(api.Operation{Stack: stack}, api.VolumeSelection{}))
+// backUpUnlisted backs up the host paths of a stack or service that was deployed seconds ago. If it has none, it
+// returns unlisted.
+func (c *cli) backUpUnlisted(ctx context.Context, target string, unlisted error) error {
+	var selection api.VolumeSelection
+	stack, _, isService := strings.Cut(target, "/")
+	if isService {
+		selection.Volumes = []string{target}
+	}
+	if stack == "" { // a host path
+		return unlisted
+	}
+	err := c.runVolumeOperation(ctx, api.BackUpVolumes.With(api.Operation{Stack: stack}, selection))
 	if slices.Contains([]api.Kind{api.Conflict, api.NotFound, api.Invalid}, api.KindOf(err)) {
 		return unlisted
 	}

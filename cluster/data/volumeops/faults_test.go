@@ -542,3 +542,16 @@ func (s *testSite) expectReplacedData() {
 		s.Errorf("%d volumes have their replaced data listed, and there is no warning", listed)
 	}
 }
+
+func TestBackupSelectsAServiceByItsKey(t *testing.T) {
+	isolate(t, func(d *disk) {
+		s := newTestSite(t, d, hostPolicy, appOnHost+"\n  db postgres:15 volume=rows")
+		s.request(func(a *service, r feature.Request) (api.Result, error) {
+			return a.startBackup(s.Context(), r, api.VolumeSelection{Volumes: []string{"shop/app"}})
+		})
+		all := workflow.All(s.View())
+		if len(all) != 1 || len(all[0].Value.Parts) != 1 || all[0].Value.Parts[0].Service != "app" {
+			t.Errorf("got %+v", all)
+		}
+	})
+}

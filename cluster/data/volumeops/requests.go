@@ -57,7 +57,7 @@ func (s *service) startBackup(ctx context.Context, r feature.Request, in api.Vol
 		return len(in.Volumes) == 0 || slices.Contains(in.Volumes, workflow.Key(vol))
 	}
 	parts := slices.DeleteFunc(workflow.CandidatesOf(s.View(), r.Stack), func(p workflow.Part) bool {
-		return !slices.ContainsFunc(p.Volumes, isSelected)
+		return !slices.ContainsFunc(p.Volumes, isSelected) && !slices.Contains(in.Volumes, state.ServiceKey(r.Stack, p.Service))
 	})
 	if len(parts) == 0 {
 		return api.Result{}, api.Conflictf("%s has no such volume that is backed up; %s", r.Stack, api.UnsavedDataHint)
