@@ -96,6 +96,24 @@ func gateOfRival(v *state.View, t LocalTask, tasks []LocalTask) state.Reason {
 	return state.Reason{}
 }
 
+// FindRival returns a task that keeps a service without running tasks from its data, and the path of that data.
+func FindRival(v *state.View, stack, service string) (*state.Task, string) {
+	key := state.ServiceKey(stack, service)
+	for _, e := range v.TasksOf(key) {
+		if e.Value.Desired == state.DesiredRun {
+			return nil, ""
+		}
+	}
+	svc, _ := v.Services.Get(key)
+	for _, e := range v.Tasks.All() {
+		next := state.Task{Stack: stack, Service: service, Spec: svc.Value.Target, Node: e.Value.Node}
+		if target := change.RivalTarget(v, &next, &e.Value); target != "" && e.Value.Desired == state.DesiredRun {
+			return &e.Value, target
+		}
+	}
+	return nil, ""
+}
+
 // ExplainRival says why a task waits for another one.
 func ExplainRival(other *state.Task, target string) state.Reason {
 	return plan.Reasonf(catalog.VolumeInUse, "%s now uses the data mounted at %s", other.Key(), target).

@@ -18,6 +18,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/migration"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 )
 
 // HoldName returns the name of the hold that stop and start manage for a stack.
@@ -169,6 +170,9 @@ func describeHeld(v *state.View, stack, service string) string {
 		}
 		if job := migration.UndoneJobOf(v, stack, name); job != "" {
 			return key + " waits until the job " + job + " has run on the restored data"
+		}
+		if rival, target := volumes.FindRival(v, stack, name); rival != nil {
+			return key + " cannot start on " + v.NodeName(rival.Node) + ": " + volumes.ExplainRival(rival, target).Message
 		}
 	}
 	return ""

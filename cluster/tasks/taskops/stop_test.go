@@ -2,6 +2,7 @@ package taskops
 
 import (
 	"context"
+	"strings"
 	"testing"
 	"time"
 
@@ -11,6 +12,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/data/workflow"
 	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // testLeader has only a view.
@@ -109,5 +111,30 @@ func writeWith(
 ) func(context.Context, feature.Write) (api.Result, error) {
 	return func(ctx context.Context, w feature.Write) (api.Result, error) {
 		return commit(ctx, w.Message, w.Items[0]...)
+	}
+}
+
+func TestStartSaysThatAnotherServiceHasTheData(t *testing.T) {
+	db := manifest.Service{Name: "db", Replicas: 1, Containers: []manifest.Container{{
+		Name: "db", Image: "db:1", Mounts: []manifest.Mount{{Kind: manifest.MountBind, Source: "/srv/db", Target: "/data"}},
+	}}}
+	for desired, want := range map[state.Desired]string{
+		state.DesiredStop: "started shop/db",
+		state.DesiredRun:  "ended the stop of shop/db, but shop/db cannot start on n1: store/db now uses the data mounted at /data",
+	} {
+		leader := testLeader{state: state.New()}
+		commit := func(_ context.Context, message string, changes ...state.Change) (api.Result, error) {
+			_, err := leader.state.Try(time.Time{}, []state.Item{changes})
+			return api.Result{Message: message}, err
+		}
+		commit(t.Context(), "", state.Set("n1", state.Node{Name: "n1"}), state.Set("db", state.Spec{Service: db}),
+			state.Set("r1", state.Release{Services: map[string]string{"db": "db"}}),
+			state.Set("shop", state.Stack{Name: "shop", Unlisted: true, Applied: &state.Applied{Release: "r1"}}),
+			state.Set("shop/db", state.Service{Target: "db"}), state.Holds.Set(HoldName("shop"), state.Hold{}),
+			state.Set("store/db.1.1", state.Task{ID: "store/db.1.1", Stack: "store", Service: "db", Spec: "db", Node: "n1", Desired: desired}))
+		request := feature.Request{Operation: api.Operation{Stack: "shop", Service: "db"}, Leader: leader, Write: writeWith(commit)}
+		if res, err := start(t.Context(), request, struct{}{}); err != nil || !strings.HasPrefix(res.Message, want) {
+			t.Errorf("got %q, %v; want %q", res.Message, err, want)
+		}
 	}
 }
