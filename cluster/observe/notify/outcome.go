@@ -31,7 +31,7 @@ func (p *pass) commitBehind(in *incident) string {
 func (p *pass) awaitsOutcome(in *incident) bool { return p.isDeploying[p.commitBehind(in)] }
 
 // endsWithOutcome reports whether a problem went during a deployment whose message the destination gets. That implies the
-// end of a block or stall. The end of anything else is added to the message, if it is still queued.
+// end of a block or stall. The end of anything else is added to the message, if it is still queued and has room.
 func (p *pass) endsWithOutcome(in *incident) bool {
 	commit := p.commitBehind(in)
 	isBehind := func(o occurrence) bool {
@@ -50,7 +50,11 @@ func (p *pass) endsWithOutcome(in *incident) bool {
 		return false
 	}
 	outcome, recovery := &t.Pending[len(t.Pending)-1], p.recoveryOf(in)
-	outcome.Message = strings.TrimSpace(recovery.Title+". "+recovery.Message) + "\n" + outcome.Message
+	joined := strings.TrimSpace(recovery.Title+". "+recovery.Message) + "\n" + outcome.Message
+	if len(joined) > maxText { // the advice at its end would be cut
+		return false
+	}
+	outcome.Message = joined
 	*outcome = outcome.sanitized()
 	return true
 }

@@ -63,3 +63,20 @@ func TestDroppedAlertStaysDropped(t *testing.T) {
 		c.expectRecord(time.Hour, "node n1 x1 dropped (open)")
 	})
 }
+
+func TestRecoveryDoesNotCutTheAdviceOfAnOutcome(t *testing.T) {
+	now := time.Unix(1e9, 0)
+	for length, isJoined := range map[int]bool{100: true, maxText - 20: false} {
+		n := notification{Kind: kindRolledBack, Stack: "shop", Message: strings.Repeat("x", length) + " push a fix"}
+		p := pass{
+			observation: &observation{outcomes: []occurrence{{notification: n, at: now}}},
+			topics:      map[string]topic{deployPrefix + "shop": {Pending: []notification{n}}},
+		}
+		in := incident{Absent: now, Cleared: now, Sent: &problem{Recovery: "shop/web is running again"}}
+		in.Stack = "shop"
+		got := p.endsWithOutcome(&in)
+		if message := p.topics[deployPrefix+"shop"].Pending[0].Message; got != isJoined || !strings.HasSuffix(message, "push a fix") {
+			t.Errorf("%d bytes: joined is %t, and the message ends with %q", length, got, message[len(message)-20:])
+		}
+	}
+}
