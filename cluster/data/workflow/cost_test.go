@@ -35,3 +35,25 @@ func TestTasksOfAVolumeCostNothingPerStack(t *testing.T) {
 		t.Errorf("%.0f allocations with 30 stacks, and %.0f with 300", small, large)
 	}
 }
+
+// Each backup asks this of all stacks.
+func TestNoRollbackIsPlannedForAStackWithoutUpdateBackups(t *testing.T) {
+	allocations := func(deployments int) float64 {
+		stack := state.Stack{Name: "shop", Applied: &state.Applied{}}
+		var changes []state.Change
+		for i := range deployments {
+			version := fmt.Sprint(i)
+			spec := manifest.Service{Name: "web", Containers: []manifest.Container{{Name: "web", Image: "shop:" + version}}}
+			changes = append(changes, state.Set(version, state.Spec{Service: spec}),
+				state.Set(version, state.Release{Services: map[string]string{"web": version}}))
+			stack.History = append([]state.Outcome{stack.Outcome}, stack.History...)
+			stack.Outcome = state.Outcome{Kind: state.Deployed, Release: version}
+			stack.Applied.Release = version
+		}
+		v := statetest.View(append(changes, state.Set("shop", stack))...)
+		return testing.AllocsPerRun(3, func() { NeededSnapshots(v) })
+	}
+	if short, long := allocations(2), allocations(state.KeepHistory); long > 1.5*short {
+		t.Errorf("%.0f allocations with a short history, and %.0f with a long one", short, long)
+	}
+}

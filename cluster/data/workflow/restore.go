@@ -187,6 +187,9 @@ func (op *Operation) IsRolledBack(v *state.View) bool {
 
 // neededPoint returns the backup that a rollback with data restores by default, or an empty operation.
 func neededPoint(v *state.View, name string) Operation {
+	if len(sorted(v, points, name+"/")) == 0 { // the search for the target reads all stacks
+		return Operation{}
+	}
 	stack, _ := applied(v, name)
 	if target, found := rollbackTarget(v, stack, ""); found {
 		return findPoint(v, name, target)
