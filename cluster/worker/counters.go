@@ -48,8 +48,25 @@ func (w *Worker) WatchRunning(ctx context.Context, changed func()) {
 // may be called from any goroutine.
 func (w *Worker) Samples(ctx context.Context, selected func(task string) bool) ([]Sample, error) {
 	reader, ok := w.cfg.Inspector.(runtime.CounterReader)
+	if !ok {
+		return nil, nil
+	}
+	return w.sample(selected, func(c runtime.Container) (runtime.Counters, error) { return reader.Counters(ctx, c) })
+}
+
+// Totals is like [Worker.Samples] for all tasks, with only the CPU time and the working set. It opens no file.
+func (w *Worker) Totals(ctx context.Context) ([]Sample, error) {
+	return w.sample(func(string) bool { return true }, func(c runtime.Container) (runtime.Counters, error) {
+		stats, err := w.cfg.Inspector.Stats(ctx, c.ID)
+		return runtime.Counters{CPU: stats.CPUTotal, WorkingSet: int64(stats.Memory)}, err
+	})
+}
+
+func (w *Worker) sample(
+	selected func(task string) bool, read func(runtime.Container) (runtime.Counters, error),
+) ([]Sample, error) {
 	running := w.host.Running.Load()
-	if !ok || running == nil {
+	if running == nil || w.cfg.Inspector == nil {
 		return nil, nil
 	}
 	var out []Sample
@@ -57,7 +74,7 @@ func (w *Worker) Samples(ctx context.Context, selected func(task string) bool) (
 		if !selected(c.Labels[taskrun.LabelTask]) {
 			continue
 		}
-		counters, err := reader.Counters(ctx, c)
+		counters, err := read(c)
 		if errors.Is(err, runtime.ErrNotFound) {
 			continue
 		}

@@ -13,6 +13,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/cluster/network"
 	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
@@ -90,9 +91,9 @@ func (w *Worker) watchSockets(
 	group.Go(func() {
 		for changed := time.Now(); ; {
 			delay := socketPollDelay(time.Since(changed), needed, last)
-			isSettled := delay >= 2*recountLimit
-			if isSettled { // the polls of all tasks then share few wakeups
-				delay = time.Until(time.Now().Add(delay + time.Second).Truncate(recountLimit))
+			isSettled := delay >= periodic.Tick
+			if isSettled {
+				delay = time.Until(time.Now().Add(delay + time.Second).Truncate(periodic.Tick))
 			}
 			select {
 			case <-ctx.Done():

@@ -65,6 +65,7 @@ func main() {
 		err = fdstore.Serve(ctx, os.Args[2])
 	case "tunnel":
 		debug.SetMemoryLimit(tunnelMemory)
+		tunnel.ReleaseBuffers()
 		err = tunnel.Serve(ctx, os.Args[2], logger)
 	case "lease":
 		err = lease.Serve(ctx, os.Args[2], logger)

@@ -20,7 +20,7 @@ import (
 )
 
 const (
-	sweepInterval = 5 * time.Second
+	sweepInterval = periodic.Tick
 	// sweepPause is the pause after a sweep as a multiple of its duration, which limits the cost of large directories.
 	sweepPause    = 1000
 	maxSweepPause = 2 * time.Minute

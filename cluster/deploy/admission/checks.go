@@ -119,14 +119,18 @@ func nextWait(old, next state.CheckWait) state.CheckWait {
 // RunCheckPolls is the controller that polls a source again while its tip waits for checks.
 func (p *Pipeline) RunCheckPolls(ctx context.Context, _ control.Leader) error {
 	polled := map[string]time.Time{}
-	periodic.Work{Name: "checks", Interval: minCheckPause, Log: p}.Do(ctx, func(v *state.View) {
+	work := periodic.Work{Name: "checks", Interval: periodic.Tick, Log: p}
+	return work.Run(ctx, func(_ context.Context, v *state.View) (interval time.Duration, _ error) {
 		for name, e := range v.Sources.All() {
-			pause := min(p.cfg.Now().Sub(e.Value.Checks.Since)/checkPauseShare, maxCheckPause)
-			if e.Value.Checks.Reason.ID != "" && time.Since(polled[name]) >= pause {
+			if e.Value.Checks.Reason.ID == "" {
+				continue
+			}
+			interval = minCheckPause
+			if time.Since(polled[name]) >= min(p.cfg.Now().Sub(e.Value.Checks.Since)/checkPauseShare, maxCheckPause) {
 				polled[name] = time.Now()
 				p.cfg.Sources.Trigger(name)
 			}
 		}
+		return interval, nil
 	})
-	return nil
 }

@@ -22,7 +22,7 @@ import (
 
 const (
 	lateImageWindow   = time.Hour // after the rollback or login
-	lateImageInterval = 15 * time.Second
+	lateImageInterval = periodic.Tick
 	// The lookups of a denied image slow down to this interval, because repeating a wrong login may lock its account.
 	deniedImageInterval = 5 * time.Minute
 )

@@ -16,8 +16,12 @@ import (
 	"github.com/gitopsd/gitopsd/sync/plain/ctxtime"
 )
 
-// Sweep is the interval of housekeeping, and of work that an event wakes.
-const Sweep = time.Minute
+const (
+	// Tick is how often an idle agent wakes. An interval that applies at rest must be a multiple of it.
+	Tick = 10 * time.Second
+	// Sweep is the interval of housekeeping, and of work that an event wakes.
+	Sweep = time.Minute
+)
 
 // Log is a replica of the Raft log.
 type Log interface {

@@ -185,6 +185,9 @@ func (g *gatewayServer) close() {
 	g.stream.Close()
 }
 
+// udpReadTimeout replaces the library's two seconds, after which it would wake only to read again.
+const udpReadTimeout = 24 * time.Hour
+
 // maxStreams bounds the TCP connections of one network, so that its tasks cannot use up the keeper's files.
 const maxStreams = 128
 
@@ -202,7 +205,7 @@ func (s *server) listen(ctx context.Context, addr netip.AddrPort) (*gatewayServe
 	}
 	handler := dns.HandlerFunc(func(w dns.ResponseWriter, req *dns.Msg) { s.handle(ctx, gateway, w, req) })
 	servers := []*dns.Server{
-		{PacketConn: packets, Handler: handler, UDPSize: ednsSize},
+		{PacketConn: packets, Handler: handler, UDPSize: ednsSize, ReadTimeout: udpReadTimeout},
 		{Listener: &limited{Listener: stream, slots: make(chan struct{}, maxStreams)}, Handler: handler},
 	}
 	for _, srv := range servers {

@@ -12,13 +12,18 @@ const (
 	idleHeap = 40 << 20
 )
 
-// releaseBuffers returns the memory of a burst to the system. wireguard-go takes a 64 KiB buffer
+// ReleaseBuffers returns the memory of each later burst to the system. wireguard-go takes a 64 KiB buffer
 // from a sync.Pool for each packet in flight, so a tight memory limit would keep the collector
 // running and empty the pool. Two periodic collections drop only the buffers unused between them.
-func releaseBuffers() {
+func ReleaseBuffers() {
 	var stats runtime.MemStats
 	runtime.ReadMemStats(&stats)
-	if stats.HeapSys-stats.HeapReleased > idleHeap {
-		debug.FreeOSMemory()
+	if stats.HeapSys-stats.HeapReleased <= idleHeap { // a burst causes a collection, which runs the cleanup
+		runtime.AddCleanup(new([64]byte), func(any) { ReleaseBuffers() }, nil)
+		return
 	}
+	time.AfterFunc(releaseInterval, func() {
+		debug.FreeOSMemory()
+		ReleaseBuffers()
+	})
 }

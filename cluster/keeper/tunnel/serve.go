@@ -62,8 +62,6 @@ func Serve(ctx context.Context, path string, log *slog.Logger) error {
 	defer retrying.Stop()
 	handshake := time.NewTimer(handshakeDelay)
 	defer handshake.Stop()
-	release := time.NewTicker(releaseInterval)
-	defer release.Stop()
 	for {
 		select {
 		case <-ctx.Done():
@@ -76,9 +74,6 @@ func Serve(ctx context.Context, path string, log *slog.Logger) error {
 			log.Warn("failed to watch the tunnel configuration; reloading it", "error", err)
 		case <-s.closed():
 			s.close() // the link was deleted, and may be recreated
-		case <-release.C:
-			releaseBuffers()
-			continue
 		case <-retrying.C:
 		case <-handshake.C:
 			if s.retryHandshakes() {

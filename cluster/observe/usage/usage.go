@@ -61,7 +61,7 @@ func (n *node) read(ctx context.Context) (readings []reading) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Minute/2)
 	defer cancel()
-	samples, err := n.Worker.Samples(ctx, func(string) bool { return true })
+	samples, err := n.Worker.Totals(ctx)
 	if err != nil {
 		n.Logger.Debug("failed to sample containers for the usage history", "err", err)
 		return readings

@@ -1,7 +1,6 @@
 package containerd
 
 import (
-	"bufio"
 	"bytes"
 	"context"
 	"errors"
@@ -13,6 +12,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -54,7 +54,9 @@ func hasSwapLimits() bool {
 type cgroup struct {
 	path    string // as in the container's spec: absolute below the root of each hierarchy
 	unified bool
-	io      *processIO // set by cgroupOf
+	// Set by cgroupOf:
+	io      *processIO
+	sampled *sync.Map // the open files of [cgroup.sample], by name
 }
 
 func openCgroup(p string, unified bool) cgroup { return cgroup{path: p, unified: unified} }
@@ -64,19 +66,41 @@ func (g cgroup) read(controller, file string) string {
 	if g.path == "" {
 		return ""
 	}
-	p := path.Join(cgroupRoot, g.path, file)
-	if !g.unified {
-		p = path.Join(cgroupRoot, controller, g.path, file)
-	}
-	b, err := readWhole(p)
+	b, err := readWhole(g.pathOf(controller, file))
 	if err != nil {
 		return ""
 	}
 	return strings.TrimSpace(string(b))
 }
 
+func (g cgroup) pathOf(controller, file string) string {
+	if g.unified {
+		controller = ""
+	}
+	return path.Join(cgroupRoot, controller, g.path, file)
+}
+
+// sample returns the number that follows a prefix in a file of the group, or 0. The file stays open for the next sample.
+func (g cgroup) sample(controller, file, prefix string) int64 {
+	var text [4 << 10]byte
+	if f, isOpen := g.sampled.Load(file); isOpen {
+		if n, _ := f.(*os.File).ReadAt(text[:], 0); n > 0 { // otherwise the group was removed, and may be back
+			return numberAfter(text[:n], prefix)
+		}
+	}
+	f, err := os.Open(g.pathOf(controller, file))
+	if err != nil {
+		return 0
+	}
+	n, _ := f.ReadAt(text[:], 0) // the file is shorter than the buffer
+	if stale, wasOpen := g.sampled.Swap(file, f); wasOpen {
+		stale.(*os.File).Close()
+	}
+	return numberAfter(text[:n], prefix)
+}
+
 // readWhole reads a kernel file with half the system calls of [os.ReadFile], which also calls fstat and registers the
-// file with the poller. Reading container usage is most of an idle node's work.
+// file with the poller.
 func readWhole(p string) ([]byte, error) {
 	fd, err := unix.Open(p, unix.O_RDONLY|unix.O_CLOEXEC, 0)
 	if err != nil {
@@ -113,10 +137,14 @@ func number(s string) int64 {
 
 // field reads one line of a file of "name value" lines.
 func (g cgroup) field(controller, file, name string) int64 {
-	lines := bufio.NewScanner(bytes.NewBufferString(g.read(controller, file)))
-	for lines.Scan() {
-		if k, v, ok := strings.Cut(lines.Text(), " "); ok && k == name {
-			return number(v)
+	return numberAfter([]byte(g.read(controller, file)), name+" ")
+}
+
+// numberAfter returns the number in the first line that has a prefix.
+func numberAfter(text []byte, prefix string) int64 {
+	for line := range bytes.Lines(text) {
+		if rest, ok := bytes.CutPrefix(line, []byte(prefix)); ok {
+			return number(string(bytes.TrimSpace(rest)))
 		}
 	}
 	return 0
@@ -210,10 +238,19 @@ func (r *Runtime) cgroupOf(ctx context.Context, id string) (cgroup, error) {
 		if err != nil {
 			return cgroup{}, wrap(err, "read what container %s uses", id)
 		}
-		known = cgroup{path: rec.Labels[cgroupLabel], unified: r.host.unified, io: new(processIO)}
-		r.groups.Store(id, known)
+		g := cgroup{path: rec.Labels[cgroupLabel], unified: r.host.unified, io: new(processIO), sampled: new(sync.Map)}
+		known, _ = r.groups.LoadOrStore(id, g)
 	}
 	return known.(cgroup), nil
+}
+
+// forgetCgroup closes the files of a container's control group.
+func (r *Runtime) forgetCgroup(id string) {
+	if g, isKnown := r.groups.LoadAndDelete(id); isKnown {
+		for _, f := range g.(cgroup).sampled.Range {
+			f.(*os.File).Close()
+		}
+	}
 }
 
 // Stats implements [runtime.Inspector].
@@ -224,16 +261,19 @@ func (r *Runtime) Stats(ctx context.Context, id string) (runtime.Stats, error) {
 	}
 	var s runtime.Stats
 	var used, cache int64
-	if g.unified {
+	switch {
+	case g.path == "":
+	case g.unified:
 		// Read the cache first. If it were read after the total, it could have grown larger than the total.
-		cache, used = g.field("", "memory.stat", "inactive_file"), g.number("", "memory.current")
-		s.CPUTotal = time.Duration(g.field("", "cpu.stat", "usage_usec")) * time.Microsecond
-	} else {
-		cache, used = g.field("memory", "memory.stat", "total_inactive_file"), g.number("memory", "memory.usage_in_bytes")
-		s.CPUTotal = time.Duration(g.number("cpuacct", "cpuacct.usage"))
+		cache, used = g.sample("", "memory.stat", "inactive_file "), g.sample("", "memory.current", "")
+		s.CPUTotal = time.Duration(g.sample("", "cpu.stat", "usage_usec ")) * time.Microsecond
+	default:
+		cache = g.sample("memory", "memory.stat", "total_inactive_file ")
+		used = g.sample("memory", "memory.usage_in_bytes", "")
+		s.CPUTotal = time.Duration(g.sample("cpuacct", "cpuacct.usage", ""))
 	}
 	if used == 0 && s.CPUTotal == 0 {
-		r.groups.Delete(id)
+		r.forgetCgroup(id)
 		return s, withKind(runtime.ErrNotFound, "read what container %s uses: it does not run", id)
 	}
 	s.Memory = manifest.Bytes(max(used-cache, 0))

@@ -28,7 +28,7 @@ func (r *Runtime) Counters(ctx context.Context, c runtime.Container) (runtime.Co
 	}
 	out := parse(g.read)
 	if out.Memory == 0 && out.CPU == 0 {
-		r.groups.Delete(c.ID)
+		r.forgetCgroup(c.ID)
 		return out, withKind(runtime.ErrNotFound, "container %s is not running", c.ID)
 	}
 	for i, d := range out.Disks {

@@ -326,7 +326,7 @@ func (r *Runtime) Remove(ctx context.Context, id string) error {
 		return fmt.Errorf("remove container %s: %w", id, err)
 	}
 	defer leave()
-	defer r.groups.Delete(id)
+	defer r.forgetCgroup(id)
 	defer r.helpers.Delete(id)
 	if err := r.removeTask(ctx, id); err != nil {
 		return wrap(err, "remove container %s", id)
