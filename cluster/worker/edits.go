@@ -192,7 +192,7 @@ func (w *Worker) checkEdits(ctx context.Context, group *sync.WaitGroup, view *st
 		}
 	}
 	w.edits.isBusy = true
-	before := w.edits.verdicts
+	before, hadDrift := w.edits.verdicts, len(w.edits.drift) > 0
 	group.Go(func() {
 		check := editCheck{originals: w.cfg.Originals, before: before, now: editVerdicts{}}
 		drift := map[attemptKey][]state.Drift{}
@@ -207,7 +207,11 @@ func (w *Worker) checkEdits(ctx context.Context, group *sync.WaitGroup, view *st
 			}
 		}
 		next := time.Now().Add(min(editCheckPause*check.listing, maxEditCheckPause))
-		w.post(ctx, func() { w.edits = editState{drift: drift, verdicts: check.now, next: next} })
+		post := w.note
+		if hadDrift || len(drift) > 0 {
+			post = w.post
+		}
+		post(ctx, func() { w.edits = editState{drift: drift, verdicts: check.now, next: next} })
 	})
 }
 

@@ -98,7 +98,13 @@ func (w *Worker) ownsContainer(c runtime.Container) bool { return w.cfg.owns(c) 
 
 // assignments returns this node's tasks with their specs. It may be called from any goroutine.
 func (w *Worker) assignments(view *state.View) []converge.Assignment {
-	var out []converge.Assignment
+	count := 0
+	for _, t := range view.Tasks.All() {
+		if t.Value.Node == w.cfg.Node {
+			count++
+		}
+	}
+	out := make([]converge.Assignment, 0, count) // each is several kilobytes
 	for id, t := range view.Tasks.All() {
 		if t.Value.Node != w.cfg.Node {
 			continue
@@ -107,8 +113,9 @@ func (w *Worker) assignments(view *state.View) []converge.Assignment {
 		if !ok {
 			continue
 		}
-		a := converge.Assignment{Task: t.Value, Spec: spec.Value.Service}
-		a.Joined = joinedRequests(view, &a)
+		out = append(out, converge.Assignment{Task: t.Value, Spec: spec.Value.Service})
+		a := &out[len(out)-1]
+		a.Joined = joinedRequests(view, a)
 		a.IsWorker = converge.IsWorker(view, &a.Task)
 		a.AwaitsClients = state.AwaitsClients(view, &a.Task)
 		if r, ok := view.Reports.Get(id); ok {
@@ -120,7 +127,6 @@ func (w *Worker) assignments(view *state.View) []converge.Assignment {
 			a.Ignore = rel.Value.Stack.IgnoreDrift
 			a.SparesUnhealthy = st.Value.SparesUnhealthy
 		}
-		out = append(out, a)
 	}
 	return out
 }

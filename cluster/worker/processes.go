@@ -32,13 +32,15 @@ func (w *Worker) countRefusedForks(ctx context.Context, group *sync.WaitGroup) {
 	}
 	running := w.host.RunningContainers()
 	group.Go(func() {
-		counts := map[string]int64{}
+		counts, post := map[string]int64{}, w.note
 		for id := range running {
 			if count, err := counter.RefusedForks(ctx, id); err == nil { // otherwise it has just been removed
-				counts[id] = count
+				if counts[id] = count; count > 0 {
+					post = w.post
+				}
 			}
 		}
-		w.post(ctx, func() { w.noteRefusedForks(counts, time.Now()) })
+		post(ctx, func() { w.noteRefusedForks(counts, time.Now()) })
 	})
 }
 

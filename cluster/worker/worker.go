@@ -23,6 +23,7 @@ type Worker struct {
 	cfg    Config
 	log    *slog.Logger
 	events chan func() // run in order by the loop
+	notes  chan func() // likewise, but only before its next event
 	host   taskrun.Host
 	// observingSince is when the oldest unanswered observation of the containers started, or nil if the last one
 	// succeeded.
@@ -82,7 +83,7 @@ func New(cfg Config) *Worker {
 			Node: cfg.Node, Cluster: cfg.Cluster, Domain: cfg.Domain, Network: cfg.Network, Hostname: taskrun.HostnameOf,
 			Relist: cfg.Relist, Logger: log,
 		}),
-		cfg: cfg, log: log, events: make(chan func(), 256),
+		cfg: cfg, log: log, events: make(chan func(), 256), notes: make(chan func(), 16),
 		containersByID: map[string]runtime.Container{}, memory: map[string]*taskMemory{},
 		lastReports: map[string]state.Report{}, networks: map[string]network.Network{}, dirty: true,
 		touched: map[string]bool{}, memoryKills: map[string]*memoryKills{},
@@ -109,6 +110,15 @@ func (w *Worker) post(ctx context.Context, f func()) {
 	select {
 	case w.events <- f:
 	case <-ctx.Done():
+	}
+}
+
+// note is like [Worker.post] for the result of a periodic check that has found nothing new. It causes no pass.
+func (w *Worker) note(ctx context.Context, f func()) {
+	select {
+	case w.notes <- f:
+	default:
+		w.post(ctx, f)
 	}
 }
 
@@ -177,6 +187,9 @@ func (w *Worker) Run(ctx context.Context) error {
 			repair = nil
 			w.checkNetwork(ctx)
 		case f := <-w.events:
+			for len(w.notes) > 0 {
+				(<-w.notes)()
+			}
 			f()
 		}
 		w.runPendingEvents()

@@ -40,7 +40,7 @@ func (d *daemon) watchAddress(ctx context.Context) error {
 	})
 	var previous string
 	work := control.Periodic{
-		Name: "own-address", Interval: time.Minute, Event: func() <-chan struct{} { return changed },
+		Name: "own-address", Interval: 10 * time.Minute, Event: func() <-chan struct{} { return changed },
 		Delay: addressCheckInterval, Pause: addressCheckInterval,
 	}
 	return work.Run(ctx, func(context.Context, *state.View) (interval time.Duration, _ error) {

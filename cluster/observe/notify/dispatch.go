@@ -11,6 +11,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/internal/clip"
+	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -72,7 +73,7 @@ func (d *dispatcher) run(ctx context.Context) error {
 			control.Until(ctx, d, func(v *state.View) bool { return len(destinationNames(v)) > 0 })
 			continue
 		}
-		wait := idleInterval
+		wait := periodic.Until(idleInterval)
 		for _, name := range names {
 			wait = min(wait, d.startDelivery(ctx, name))
 		}
