@@ -37,7 +37,9 @@ func DatabasesOf(v *state.View, stack string, client *manifest.Service) (keys []
 	}
 	for key, e := range v.Services.All() {
 		server := v.ServiceSpec(e.Value.Target)
-		if !IsDatabase(v, key, server) {
+		isOwn := lookup.StackName(key) == stack
+		isInReach := isOwn || len(server.Ports) > 0 || change.SharesNetwork(client, server)
+		if !isInReach || !IsDatabase(v, key, server) {
 			continue
 		}
 		var isUsed bool
@@ -56,8 +58,8 @@ func DatabasesOf(v *state.View, stack string, client *manifest.Service) (keys []
 // callsAcrossStacks reports whether a service of a stack names a database of another one, and can reach it.
 func callsAcrossStacks(v *state.View, stack string, client *manifest.Service, database string) bool {
 	server := v.ServiceSpec(lookup.Service(v, database).Target)
-	isShadowed := v.Services.Has(state.ServiceKey(stack, server.Name))
-	isByName := change.SharesNetwork(client, server) && refersTo(client, lookup.StackName(database), server, isShadowed)
+	isByName := change.SharesNetwork(client, server) &&
+		refersTo(client, lookup.StackName(database), server, v.Services.Has(state.ServiceKey(stack, server.Name)))
 	return isByName && canSee(v, client, server) || namesPublishedPort(v, client, server)
 }
 
