@@ -80,9 +80,14 @@ func (g cgroup) pathOf(controller, file string) string {
 	return path.Join(cgroupRoot, controller, g.path, file)
 }
 
+type sampleBuffer [4 << 10]byte
+
+var sampleBuffers = sync.Pool{New: func() any { return new(sampleBuffer) }}
+
 // sample returns the number that follows a prefix in a file of the group, or 0. The file stays open for the next sample.
 func (g cgroup) sample(controller, file, prefix string) int64 {
-	var text [4 << 10]byte
+	text := sampleBuffers.Get().(*sampleBuffer)
+	defer sampleBuffers.Put(text)
 	if f, isOpen := g.sampled.Load(file); isOpen {
 		if n, _ := f.(*os.File).ReadAt(text[:], 0); n > 0 { // otherwise the group was removed, and may be back
 			return numberAfter(text[:n], prefix)

@@ -44,6 +44,9 @@ func TestUsageIsSampledFromOpenFiles(t *testing.T) {
 	must(os.Rename(dir, moved))
 	write(moved, "inactive_file 1\n", "51\n", "usage_usec 2000000\n")
 	expect("without a path", runtime.Stats{Memory: 50, CPUTotal: 2 * time.Second})
+	if n := testing.AllocsPerRun(100, func() { group.sample("", "memory.stat", "inactive_file ") }); n >= 1 {
+		t.Errorf("a sample makes %v allocations", n)
+	}
 
 	write(moved, "", "", "") // the files of a removed group yield nothing
 	write(dir, "inactive_file 0\n", "9\n", "usage_usec 1\n")
