@@ -24,6 +24,7 @@ import (
 	"runtime/debug"
 	"slices"
 	"syscall"
+	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/keeper/fdstore"
 	"github.com/gitopsd/gitopsd/cluster/keeper/lease"
@@ -39,6 +40,9 @@ const usage = "usage: gitops-keeper init [-stdin] -- COMMAND… | exec [-stdin] 
 // tunnelMemory is a soft limit in bytes. It must exceed the buffers of a full TCP window, or the
 // collector runs constantly. The tunnel releases them after a burst.
 const tunnelMemory = 512 << 20
+
+// tunnelRelease is how often it does so while its heap is large.
+const tunnelRelease = 15 * time.Second
 
 func main() {
 	sidecar.Dispatch()
@@ -65,7 +69,7 @@ func main() {
 		err = fdstore.Serve(ctx, os.Args[2])
 	case "tunnel":
 		debug.SetMemoryLimit(tunnelMemory)
-		tunnel.ReleaseBuffers()
+		tunnel.ReleaseBuffers(tunnelRelease)
 		err = tunnel.Serve(ctx, os.Args[2], logger)
 	case "lease":
 		err = lease.Serve(ctx, os.Args[2], logger)
