@@ -13,7 +13,7 @@ import (
 type reference struct {
 	// depth is 0 for an image in use, and otherwise how many revisions ago a stack last had it.
 	depth  int
-	stacks []string
+	stacks []string //inplace:ok only add changes it, while the references are built
 }
 
 const unreferenced = math.MaxInt

@@ -200,15 +200,15 @@ func describeOutcome(o api.Deployment, isPinned bool) string {
 }
 
 // addShortcomings adds to the notification of a deployment what does not work, and what it has left out.
-func (n *occurrence) addShortcomings(result api.Verdict) {
+func (o *occurrence) addShortcomings(result api.Verdict) {
 	if result.Failure != nil {
-		n.Severity = api.NotifySeverityWarning
-		n.Title += ", but it does not work"
-		n.Message = result.Failure.Title
-		n.summarize = nil
+		o.Severity = api.NotifySeverityWarning
+		o.Title += ", but it does not work"
+		o.Message = result.Failure.Title
+		o.summarize = nil
 	}
 	if result.LeftOut != "" {
-		n.Message += "\nLeft out: " + result.LeftOut + "."
+		o.Message += "\nLeft out: " + result.LeftOut + "."
 	}
 }
 
