@@ -28,7 +28,7 @@ do not start them again; only start does. It also takes the name of a task from 
 		return c.stop(cmd.Context(), op)
 	}
 	cmd.Flags().StringVar(&op.Reason, "reason", "", "record this `text` in the status and the audit trail")
-	cmd.Flags().BoolVar(&op.Force, "new", false, "accept a stack that is not committed yet, so that it does not start")
+	cmd.Flags().BoolVar(&op.Force, "new", false, "accept a stack that is not committed yet, so that it waits for adopt or start")
 	return c.withBareNames(cmd)
 }
 

@@ -73,6 +73,9 @@ func stop(ctx context.Context, r feature.Request, _ struct{}) (api.Result, error
 	} else if !exists || !hold.Covers(r.Service) {
 		hold.Targets = append(hold.Targets, state.HoldTarget{Service: r.Service})
 	}
+	if isUncommitted := !v.Stacks.Has(r.Stack); isUncommitted && r.Reason == "" {
+		r.Reason = state.NotAdopted
+	}
 	why := ""
 	if r.Reason != "" {
 		why = " (" + r.Reason + ")"

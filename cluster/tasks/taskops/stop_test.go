@@ -138,3 +138,32 @@ func TestStartSaysThatAnotherServiceHasTheData(t *testing.T) {
 		}
 	}
 }
+
+func TestAStackThatIsStoppedBeforeItsCommitAwaitsAdoption(t *testing.T) {
+	leader := testLeader{state: state.New()}
+	commit := func(_ context.Context, _ string, changes ...state.Change) (api.Result, error) {
+		_, err := leader.state.Try(time.Time{}, []state.Item{changes})
+		return api.Result{}, err
+	}
+	running := state.Set("running", state.Stack{Name: "running"})
+	entry, err := state.Encode(state.Command{Format: state.Format, Items: []state.Item{{running}}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := leader.state.Apply(1, 1, entry); err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range []struct {
+		stack, reason string
+		want          bool
+	}{{"new", "", true}, {"running", "", false}, {"later", "until the launch", false}} {
+		op := api.Operation{Stack: c.stack, Reason: c.reason, Force: true}
+		r := feature.Request{Operation: op, Leader: leader, Write: writeWith(commit)}
+		if _, err := stop(t.Context(), r, struct{}{}); err != nil {
+			t.Fatal(err)
+		}
+		if got := leader.View().AwaitsAdoption(c.stack); got != c.want {
+			t.Errorf("%s awaits adoption: %v, want %v", c.stack, got, c.want)
+		}
+	}
+}
