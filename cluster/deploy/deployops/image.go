@@ -97,7 +97,7 @@ func (c *Commands) refreshImages(ctx context.Context, r feature.Request) (api.Re
 			if len(imported) > 0 {
 				result.Message = strings.Replace(result.Message, images.UpToDate, "no image has changed", 1)
 			}
-			return api.Result{Index: v.Index, Message: result.Message + note}, nil
+			return api.Result{Index: v.Index, Message: r.Stack + ": " + result.Message + note}, nil
 		}
 		res, err := r.CommitItems(ctx, st.Value.Outcome.Revision, result.Message+note, result.Changes)
 		if err == nil && st.Value.Wanted.Verdict.Deny { // the denied image may be gone
