@@ -77,8 +77,12 @@ func observe(v *state.View, e api.Evidence, logTime time.Time) *observation {
 		}
 		stack, _ := v.Stacks.Get(status.Name)
 		result := o.Verdicts[i]
-		o.occurrences[deployPrefix+status.Name] = outcomes(v, stack.Value, result, requests...)
-		o.outcomes = append(o.outcomes, o.occurrences[deployPrefix+status.Name]...)
+		list := outcomes(v, stack.Value, result, requests...)
+		o.outcomes = append(o.outcomes, list...)
+		if ended := status.Outcome.Ended; mayHaveRecovered(status, result) && logTime.Sub(ended) < maxRecoveryWait {
+			list = slices.DeleteFunc(list, func(n occurrence) bool { return n.Kind == kindDeployed && n.at.Equal(ended) })
+		}
+		o.occurrences[deployPrefix+status.Name] = list
 		if result.End == api.EndRolledBack && result.StillNew == "" {
 			o.rollbacks[status.Name] = status.Outcome.Ended
 		}
@@ -128,7 +132,9 @@ func outcomes(v *state.View, s state.Stack, result api.Verdict, requests ...stat
 	for i, o := range slices.Backward(api.DeploymentsOf(s)) {
 		n := occurrence{at: o.Ended, sequence: uint64(o.Ended.UnixNano()), length: o.Ended.Sub(o.Started)}
 		p := o.Progress
-		title := s.Name + ": " + describeOutcome(o, i == 0 && isPinnedByUser(&s))
+		request := requestOf(requestsAround(requests, &o.Outcome), s.Name, &o.Outcome)
+		isAskedBack := i == 0 && isPinnedByUser(&s) || request.Kind == string(api.OpRollback)
+		title := s.Name + ": " + describeOutcome(o, isAskedBack)
 		completesRollback := previous.Progress.End == api.EndRolledBack && previous.To == o.Revision &&
 			o.Release == deployed.WorkingRelease() && p.Change == ""
 		switch {
@@ -161,8 +167,8 @@ func outcomes(v *state.View, s state.Stack, result api.Verdict, requests ...stat
 			if p.Change == "" { // otherwise the commit and its author have no part in it
 				n.Commit = o.Revision.Commit
 			}
-			if user := requesterOf(requestsAround(requests, &o.Outcome), s.Name, &o.Outcome); user != "" {
-				n.Message += "\nRequested by " + toLine(user, maxAuthor) + "."
+			if request.Actor != "" {
+				n.Message += "\nRequested by " + toLine(request.Actor, maxAuthor) + "."
 			}
 			if n.Kind == kindDeployed && !o.Started.IsZero() { // one that stalls later and recovers ends a second time
 				n.identity = fmt.Sprint(o.Started.UnixNano())
@@ -185,11 +191,11 @@ func isPinnedByUser(s *state.Stack) bool {
 	return s.IsRollback() && s.Pinned.ID == catalog.StackPinned
 }
 
-func describeOutcome(o api.Deployment, isPinned bool) string {
+func describeOutcome(o api.Deployment, isAskedBack bool) string {
 	p := o.Progress
 	change := cmp.Or(p.Change, report.Commit(o.Revision))
 	switch {
-	case p.End == api.EndDeployed && isPinned && p.Change == "":
+	case p.End == api.EndDeployed && isAskedBack && p.Change == "":
 		return "rolled back to " + change + " as requested"
 	case p.End == api.EndDeployed:
 		return "deployed " + change

@@ -9,6 +9,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 )
 
 // This file lets the outcome of a deployment stand for the messages around it. A webhook gets them all.
@@ -69,12 +70,22 @@ func (p *pass) hasSentOutage(stack string, phases phase) bool {
 	return false
 }
 
+// maxRecoveryWait is how long the message of a deployment waits for the end of a crash loop.
+const maxRecoveryWait = time.Minute
+
+// mayHaveRecovered reports whether a stack fails only because its ready tasks have crashed a moment ago.
+func mayHaveRecovered(s *status.StackStatus, result api.Verdict) bool {
+	return result.Failure != nil && slices.ContainsFunc(s.Services, func(svc status.ServiceStatus) bool {
+		isCause := state.ServiceKey(s.Name, svc.Name) == result.Failure.Subject
+		return isCause && svc.Reason.ID == catalog.TaskCrashLoop && svc.Ready >= svc.Desired
+	})
+}
+
 // requestLag is the longest time from a command to the deployment that it causes.
 const requestLag = time.Minute
 
-// requesterOf returns the user whose command has begun or aborted a deployment, or "" if none or several may have.
-func requesterOf(requests []state.Entry[state.Event], stack string, o *state.Outcome) string {
-	var users []string
+// requestOf returns the command that has begun or aborted a deployment. It is empty if no user or several may have.
+func requestOf(requests []state.Entry[state.Event], stack string, o *state.Outcome) (last state.Event) {
 	for _, e := range requests {
 		kind, isOwn := api.OperationKind(e.Value.Kind), e.Value.Stack == stack
 		mayApply := isOwn || e.Value.Stack == ""
@@ -94,14 +105,15 @@ func requesterOf(requests []state.Entry[state.Event], stack string, o *state.Out
 			isCommand := slices.Contains([]api.OperationKind{api.OpRollback, api.OpUnpin, api.OpRetry, api.OpResume, api.OpApprove}, kind)
 			isCause = isCommand && isOwn && o.Started.Sub(e.At) < outcomeLag
 		}
-		if isCause {
-			users = append(users, e.Value.Actor)
+		if !isCause {
+			continue
 		}
+		if last.Actor != "" && last.Actor != e.Value.Actor {
+			return state.Event{}
+		}
+		last = e.Value
 	}
-	if users = slices.Compact(users); len(users) != 1 {
-		return ""
-	}
-	return users[0]
+	return last
 }
 
 // recentRequests returns the commands of users that may have caused an outcome that has yet to be queued.

@@ -80,3 +80,15 @@ func TestRecoveryDoesNotCutTheAdviceOfAnOutcome(t *testing.T) {
 		}
 	}
 }
+
+func TestRollbackIsNamedAfterItsPinHasEnded(t *testing.T) {
+	started := time.Unix(1e9, 0)
+	outcome := state.Outcome{Kind: state.Deployed, Started: started, Ended: started.Add(time.Minute)}
+	stack := state.Stack{Name: "shop", Outcome: outcome, Applied: &state.Applied{}}
+	for kind, want := range map[string]string{"rollback": "shop: rolled back to", "unpin": "shop: deployed"} {
+		request := state.Entry[state.Event]{Value: state.Event{Kind: kind, Stack: "shop", Actor: "ana"}, At: started}
+		if n := outcomes(statetest.New().View(), stack, api.Verdict{}, request)[0]; !strings.HasPrefix(n.Title, want) {
+			t.Errorf("after %s: got %q, want %q", kind, n.Title, want)
+		}
+	}
+}

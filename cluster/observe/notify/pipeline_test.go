@@ -308,3 +308,26 @@ func TestCrashSoonAfterARollbackIsNotItsOutcome(t *testing.T) {
 		t.Errorf("one more crash sent %q", got)
 	}
 }
+
+func TestRepairedNewStackIsNotCalledBroken(t *testing.T) {
+	files := map[string]string{"wiki/compose.yaml": `services: {app: {image: "good:1", restart: always, environment: {ROLE: app, PORT: "8000"}}}`}
+	for _, repairedAt := range []int{3, 8, 20, 40} {
+		c, r := sim.NewCluster(1, 1, t.TempDir()), receiver{to: api.NotifySettings{}}
+		if err := c.Push(t.Context(), files, "", ""); err != nil {
+			t.Fatal(err)
+		}
+		var deployed []string
+		for second := range 5 * 60 {
+			c.SetCrashing("wiki/app", second < repairedAt)
+			c.Run(time.Second)
+			for _, n := range r.step(c.Frame().View, api.EvidenceIn(c.Frame().View, c.Now())) {
+				if n.Kind == kindDeployed {
+					deployed = append(deployed, n.Title)
+				}
+			}
+		}
+		if len(deployed) != 1 || strings.Contains(deployed[0], "does not work") {
+			t.Errorf("repaired after %d seconds: got %q", repairedAt, deployed)
+		}
+	}
+}
