@@ -156,7 +156,7 @@ type containerProcess struct {
 func (w *Worker) processesOf(ctx context.Context, selected func(string) bool) (map[string]containerProcess, error) {
 	listing, cancel := context.WithTimeout(ctx, driftTimeout)
 	defer cancel()
-	all, err := w.cfg.Runtime.List(listing)
+	all, err := w.host.ListContainers(listing)
 	if err != nil {
 		return nil, fmt.Errorf("list containers: %s", err.Error()) // its timeout is not that of the pause
 	}

@@ -11,7 +11,7 @@ import (
 
 // Container returns the newest container of a task with the given name. "" selects the main one.
 func (h *Host) Container(ctx context.Context, task, name string) (runtime.Container, error) {
-	all, err := h.cfg.Runtime.List(ctx)
+	all, err := h.ListContainers(ctx)
 	if err != nil {
 		return runtime.Container{}, fmt.Errorf("list containers: %w", err)
 	}

@@ -94,6 +94,8 @@ type Host struct {
 	cfg  Config
 	log  *slog.Logger
 	tags tagCache
+	// listing is used by [Host.ListContainers].
+	listing sharedListing
 	// layerLock keeps a writable layer from being removed while a task claims it.
 	layerLock sync.Mutex
 	// hooking has the IDs of the containers whose repeated post_start hooks are running.
@@ -110,6 +112,7 @@ func NewHost(cfg Config) *Host {
 // Configure prepares a zero Host for its first job.
 func (h *Host) Configure(cfg Config) {
 	h.cfg = cfg
+	h.listing.turn = make(chan struct{}, 1)
 	h.log = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	h.WorkCopies.Dir = writablemount.Dir(cfg.DataRoot)
 }
