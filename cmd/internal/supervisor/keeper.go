@@ -131,7 +131,11 @@ func (k *Keeper) start(stdin io.Reader) error {
 		return err
 	}
 	k.Logger.Info("started gitops-keeper", "work", k.Job, "pid", cmd.Process.Pid)
-	go cmd.Wait() //nolint:errcheck // so that it does not stay as a zombie when it ends before us
+	go func() {
+		if err := cmd.Wait(); cmd.ProcessState.ExitCode() > 0 { // a signal may be our own
+			k.Logger.Error("gitops-keeper failed", "work", k.Job, "err", err, "log", k.LogFile)
+		}
+	}()
 	return os.WriteFile(k.PIDFile, []byte(strconv.Itoa(cmd.Process.Pid)+"\n"), 0o600)
 }
 

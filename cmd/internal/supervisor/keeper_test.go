@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -91,4 +92,24 @@ func TestKeeperIsUpgraded(t *testing.T) {
 	if next := agent(first); next == first {
 		t.Error("the old program runs on after an upgrade")
 	}
+}
+
+func TestFailureOfAKeeperIsLogged(t *testing.T) {
+	dir := t.TempDir()
+	agentLog, err := os.Create(filepath.Join(dir, "agent"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer agentLog.Close()
+	k := &Keeper{
+		Program: "false", Job: "tunnel", PIDFile: filepath.Join(dir, "pid"), LogFile: filepath.Join(dir, "log"),
+		Logger: slog.New(slog.NewTextHandler(agentLog, nil)),
+	}
+	if err := k.start(nil); err != nil {
+		t.Fatal(err)
+	}
+	wait.Until(t, 10*time.Second, "the exit status and the keeper's log file", func() bool {
+		text, _ := os.ReadFile(agentLog.Name())
+		return strings.Contains(string(text), "exit status 1") && strings.Contains(string(text), k.LogFile)
+	})
 }
