@@ -37,6 +37,8 @@ func NextStep(stack string, o state.Outcome) string {
 		return correctionOf(stack, o.Trigger) + "; if the image is right, " + retry
 	case o.Reason.ID == catalog.RouteErrors:
 		return AdviseLogs(stack, o.Reason) + ", and push a fix; if the commit is right, " + retry + AdviseAccepting(stack, o.Reason)
+	case o.Reason.ID == catalog.SecretMissing:
+		return "the deployment starts again once the secret is set"
 	case o.Reason.ID == catalog.ImageDenied:
 		return "a new registry login retries it; otherwise push a fix, or " + retry
 	case traits.Fault == catalog.FaultChange && traits.EndedBy == catalog.ByOperator && traits.Next(stack) != "":

@@ -298,7 +298,7 @@ func unsetSecretWarnings(v *state.View, st *manifest.Stack) []manifest.Problem {
 		if _, ok := v.Secrets.Get(sec.Name); sec.External && !ok {
 			out = append(out, manifest.Problem{Severity: manifest.Warn, Rule: "secret-unset", Stack: st.Name,
 				Message: fmt.Sprintf(
-					"external secret %s is not set; tasks that use it wait until you run `gitopsctl secret set %s`",
+					"external secret %s is not set; run `gitopsctl secret set %s` first, or an update that needs it fails",
 					sec.Name, sec.Name)})
 		}
 	}
