@@ -72,6 +72,13 @@ func willClientsWait(v *state.View, step plan.Step, svc *state.Service, next *ma
 	return step.Action == plan.ActReplace && listens && endpoints.MayWait(v, svc, next)
 }
 
+// endsWait reports whether a step replaces a task for which connections are waiting.
+func endsWait(v *state.View, step plan.Step) bool {
+	key := state.ServiceKey(step.Stack, step.Service)
+	gap := &lookup.Service(v, key).Gap
+	return step.Action == plan.ActReplace && gap.Waits && gap.HasBegun(v, key)
+}
+
 // describeClients lists the services of a step's source that lose their database while the step restarts it.
 func describeClients(v *state.View, step plan.Step) string {
 	database := state.ServiceKey(step.Stack, step.Service)

@@ -67,6 +67,9 @@ func ForUsers(v *state.View, in accept.Intake, now plan.Now, simulate Simulator)
 				why = plan.Reasonf(ReasonDowntime, "%s/%s goes down: it is scaled to 0", s.Stack, s.Service)
 			}
 			s.Warnings = append(s.Warnings, why)
+		} else if endsWait(v, s) {
+			s.Warnings = append(s.Warnings, plan.Reasonf(ReasonDowntime,
+				"%s/%s is down until its new tasks are ready; connections stop waiting for its last update", s.Stack, s.Service))
 		}
 		if spec != nil {
 			s.Warnings = append(s.Warnings, jointDowntime(revision, s, spec, p.Steps)...)
