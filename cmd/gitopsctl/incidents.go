@@ -11,6 +11,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/api/report"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -62,7 +63,7 @@ func (c *cli) writeIncident(ctx context.Context, label string, f *api.Incident, 
 	if f.Count > 1 {
 		length = fmt.Sprintf("%d times, %s in all", f.Count, length)
 	}
-	if f.Crashes > 1 {
+	if f.Crashes > 1 && f.Reason != catalog.JobFailed { // a job has no service to lose
 		length += " without service, after " + fmt.Sprint(f.Crashes, " crashes")
 	}
 	out := c.textReport()

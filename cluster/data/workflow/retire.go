@@ -66,7 +66,7 @@ func retiredNotices(v *state.View) (notices []api.Notice) {
 		if !op.Retired || !op.OldData || op.Phase != Done || !v.Nodes.Has(op.lostNode()) {
 			continue
 		}
-		n := api.Notice{Action: "when you no longer need it, run `gitopsctl volume discard " + id + "`"}
+		n := api.Notice{Action: "copy what you need from there, then run `gitopsctl volume discard " + id + "`"}
 		n.Reason = state.Reason{ID: catalog.VolumeOldData, Message: fmt.Sprintf("%s is back with the writes to %s that restore %s "+
 			"gave up; they are in .gitopsd/%[3]s-*/old next to its volumes", nodeName(v, op.lostNode()), op.Lost[0].Name, id)}
 		if op.Warning != "" {

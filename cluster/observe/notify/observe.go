@@ -133,8 +133,7 @@ func outcomes(v *state.View, s state.Stack, result api.Verdict, requests ...stat
 		n := occurrence{at: o.Ended, sequence: uint64(o.Ended.UnixNano()), length: o.Ended.Sub(o.Started)}
 		p := o.Progress
 		request := requestOf(requestsAround(requests, &o.Outcome), s.Name, &o.Outcome)
-		isAskedBack := i == 0 && isPinnedByUser(&s) || request.Kind == string(api.OpRollback)
-		title := s.Name + ": " + describeOutcome(o, isAskedBack)
+		title := s.Name + ": " + describeOutcome(o, i == 0 && isPinnedByUser(&s), request)
 		completesRollback := previous.Progress.End == api.EndRolledBack && previous.To == o.Revision &&
 			o.Release == deployed.WorkingRelease() && p.Change == ""
 		switch {
@@ -191,8 +190,9 @@ func isPinnedByUser(s *state.Stack) bool {
 	return s.IsRollback() && s.Pinned.ID == catalog.StackPinned
 }
 
-func describeOutcome(o api.Deployment, isAskedBack bool) string {
+func describeOutcome(o api.Deployment, isPinned bool, request state.Event) string {
 	p := o.Progress
+	isAskedBack := isPinned || request.Kind == string(api.OpRollback) // its pin may have ended
 	change := cmp.Or(p.Change, report.Commit(o.Revision))
 	switch {
 	case p.End == api.EndDeployed && isAskedBack && p.Change == "":
