@@ -204,8 +204,12 @@ func (r *Rotation) handOver(slot Slot, next, old *Task) (isBusy bool) {
 	replaced := state.Reason{ID: catalog.TaskCredentials, Message: "replaced by " + next.ID + ", which has new credentials"}
 	isPrepared := next.Desired == state.DesiredReady && next.Report.Phase == state.PhaseCreated
 	hasContainers := isPrepared || converge.HasBegun(next.Report) || hasFailed(&next.Report)
+	supersedes := func(m Move) bool {
+		bringsValues := m.Verb == Make && m.Slot == slot.Number && old.HasOldValues
+		return bringsValues || m.Verb == Stop && m.Task == old.ID
+	}
 	switch {
-	case slices.ContainsFunc(r.Rollout, func(m Move) bool { return m.Verb == Stop && m.Task == old.ID }):
+	case slices.ContainsFunc(r.Rollout, supersedes):
 		why := state.Reason{ID: catalog.TaskSuperseded, Message: "the rollout no longer needs its version in this slot"}
 		r.out.Moves = append(r.out.Moves, Move{Verb: Stop, Slot: slot.Number, Task: next.ID, Why: why})
 	case old.Report.Phase == state.PhaseComplete || !r.isStale(old) && old.Report.Ready():
