@@ -35,6 +35,8 @@ func (ix *Index) Due(decided uint64, wakes map[string]time.Time, now time.Time) 
 	if len(set) > 0 {
 		ix.addWaitingDependents(set)
 		ix.addPossibleSuccessors(set)
+	}
+	if sources, _ := v.Since(decided, "sources"); len(set)+len(sources) > 0 { // a waiting source can hold a partner
 		maps.Copy(set, ix.tiedStacks())
 	}
 	nodes, _ := v.Since(decided, "nodes")

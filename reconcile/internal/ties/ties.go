@@ -223,10 +223,18 @@ func (c *Checker) classify(s *state.Stack) standing {
 		return failed
 	case s.Applied != nil && s.Applied.Release == s.Wanted.Release:
 		return c.classifyDeployment(s)
-	case isFrozen || s.Waits != nil && !builds.IsBuilding(s):
+	case isFrozen || s.Waits != nil && !builds.IsBuilding(s), c.awaitsSource(s):
 		return held
 	}
 	return arriving
+}
+
+// awaitsSource reports whether only a review of its source would apply a stack's wanted release, as after an unpin, and
+// that source waits.
+func (c *Checker) awaitsSource(s *state.Stack) bool {
+	source := c.View.Sources.Ref(s.Source)
+	passesGate := deployment.AwaitsFailureHook(s) || builds.AreNeeded(c.View, s.Wanted.Release)
+	return source != nil && len(source.Value.Waiting) > 0 && !passesGate
 }
 
 func (c *Checker) classifyDeployment(s *state.Stack) standing {
