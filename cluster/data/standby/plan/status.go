@@ -166,9 +166,9 @@ func (s *Standby) retirementNotice(v *state.View, st *api.Standby) api.Notice {
 func (s *Standby) copyNotice(v *state.View, now plan.Now, st *api.Standby, cause string) api.Notice {
 	name := s.Name()
 	switch {
-	case st.State == api.StandbyMissing:
+	case st.State == api.StandbyMissing && !s.blocksNewStandby(v):
 		return noticef(catalog.StandbyMissing, s.adviseWithoutCopy(v, st), "%s has no standby copy%s", name, cause)
-	case st.State == api.StandbyBlocked:
+	case st.State == api.StandbyMissing, st.State == api.StandbyBlocked:
 		return s.blockedNotice(v, st, cause)
 	case st.CanSwitch && s.Failure != "" && isDrained(v, s.From()):
 		return noticef(catalog.StandbyAbandoned, "to run it there meanwhile, run `gitopsctl node resume "+st.From+"`",
@@ -200,12 +200,17 @@ func (s *Standby) adviseWithoutCopy(v *state.View, st *api.Standby) string {
 	return advice + "start empty with " + forgetCommands(s.Volumes.On(s.From()))
 }
 
+// blocksNewStandby reports whether a standby of other volumes than its service has now is kept as a last copy.
+func (s *Standby) blocksNewStandby(v *state.View) bool {
+	return s.isLastCopy(v) && s.haveVolumesChanged(v)
+}
+
 func (s *Standby) blockedNotice(v *state.View, st *api.Standby, cause string) api.Notice {
 	action := ""
 	if n := v.Nodes.Ref(s.To); n != nil && n.Value.Availability != state.Active {
 		action = "when " + st.To + " can run tasks, run `gitopsctl node resume " + st.To + "`"
 	}
-	if kept := s.lastCopies(v); len(kept) > 0 && s.haveVolumesChanged(v) {
+	if kept := s.lastCopies(v); s.blocksNewStandby(v) {
 		cause += ", and it gets no new standby while this one is the last copy of " + state.ListSome(namesOf(kept))
 		action = "bring that data back on " + st.From + ", or give it up with " + forgetCommands(kept)
 	}
