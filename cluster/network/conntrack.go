@@ -76,22 +76,34 @@ const (
 	ctaFilterOrigFlags  = 1
 	ctaFilterReplyFlags = 2
 	ctaFilterSrcAddress = 1
+	ctaStatusMask       = 26
+	statusSeenReply     = 2
 )
 
 // flowsTo lists the conntrack entries whose reply source is src. Kernels before 5.8 ignore the filter and dump the
 // whole table, so callers must check flow.src.
 func flowsTo(src netip.Addr) ([]flow, error) {
-	req := nl.NewNetlinkRequest(int(netlink.ConntrackTable)<<8|nl.IPCTNL_MSG_CT_GET, unix.NLM_F_DUMP)
-	req.AddData(&nl.Nfgenmsg{NfgenFamily: unix.AF_INET, Version: nl.NFNETLINK_V0})
 	tuple := nl.NewRtAttr(unix.NLA_F_NESTED|nl.CTA_TUPLE_REPLY, nil)
 	ip := nl.NewRtAttr(unix.NLA_F_NESTED|nl.CTA_TUPLE_IP, nil)
 	ip.AddChild(nl.NewRtAttr(nl.CTA_IP_V4_SRC, src.AsSlice()))
 	tuple.AddChild(ip)
-	req.AddData(tuple)
 	filter := nl.NewRtAttr(unix.NLA_F_NESTED|ctaFilter, nil)
 	filter.AddChild(nl.NewRtAttr(ctaFilterOrigFlags, binary.NativeEndian.AppendUint32(nil, 0)))
 	filter.AddChild(nl.NewRtAttr(ctaFilterReplyFlags, binary.NativeEndian.AppendUint32(nil, ctaFilterSrcAddress)))
-	req.AddData(filter)
+	return dumpFlows(tuple, filter)
+}
+
+// unansweredFlows lists the conntrack entries that have seen no reply. Kernels before 5.15 add all others.
+func unansweredFlows() ([]flow, error) {
+	return dumpFlows(nl.NewRtAttr(nl.CTA_STATUS, nl.BEUint32Attr(0)), nl.NewRtAttr(ctaStatusMask, nl.BEUint32Attr(statusSeenReply)))
+}
+
+func dumpFlows(filters ...*nl.RtAttr) ([]flow, error) {
+	req := nl.NewNetlinkRequest(int(netlink.ConntrackTable)<<8|nl.IPCTNL_MSG_CT_GET, unix.NLM_F_DUMP)
+	req.AddData(&nl.Nfgenmsg{NfgenFamily: unix.AF_INET, Version: nl.NFNETLINK_V0})
+	for _, filter := range filters {
+		req.AddData(filter)
+	}
 	msgs, err := req.Execute(unix.NETLINK_NETFILTER, 0)
 	if err != nil && !errors.Is(err, netlink.ErrDumpInterrupted) {
 		return nil, fmt.Errorf("list conntrack entries: %w", err)
@@ -173,10 +185,27 @@ func (m *Manager) deleteStaleFlows(before, after []Service) error {
 			f.published[p] = true
 		}
 	}
-	if len(f.gone) == 0 && len(f.published) == 0 {
+	if len(f.published) == 0 && !f.mayMatchGone() {
 		return nil
 	}
 	return deleteFlows(f)
+}
+
+// mayMatchGone reports whether a removed backend may have an entry to delete. Deleting reads the whole table, which is
+// large on a busy node, and few TCP backends have an unanswered SYN.
+func (s *staleFlows) mayMatchGone() bool {
+	for t := range s.gone {
+		if t.proto != unix.IPPROTO_TCP {
+			return true
+		}
+	}
+	if len(s.gone) == 0 {
+		return false
+	}
+	flows, err := unansweredFlows()
+	return err != nil || slices.ContainsFunc(flows, func(f flow) bool {
+		return f.state == nl.TCP_CONNTRACK_SYN_SENT && s.gone[target{f.proto, netip.AddrPortFrom(f.src, f.port)}]
+	})
 }
 
 func deleteFlows(f netlink.CustomConntrackFilter) error {
