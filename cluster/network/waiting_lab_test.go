@@ -6,12 +6,14 @@ import (
 	"maps"
 	"net"
 	"os"
+	"slices"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
+	"github.com/vishvananda/netlink/nl"
 
 	"github.com/gitopsd/gitopsd/fixtures/kit/wait"
 )
@@ -179,6 +181,13 @@ func TestLabConnectionsWait(t *testing.T) {
 		prepare(t, "d", "10.210.1.13", time.Minute)
 		ofCaller, _ := dialRepeating(t, m, m.pin("b"), byName, "d")
 		ofVisitor, _ := dialRepeating(t, m, visitor, published, "d")
+		flows, err := unansweredFlows()
+		check(t, err)
+		isToTask := func(f flow) bool { return f.src.String() == "10.210.1.13" }
+		isAnswered := func(f flow) bool { return f.state == nl.TCP_CONNTRACK_TIME_WAIT } // of the earlier cases
+		if !slices.ContainsFunc(flows, isToTask) || slices.ContainsFunc(flows, isAnswered) {
+			t.Errorf("the unanswered flows are %v", flows)
+		}
 		serve(t, m, "a", 80)
 		leadTo(t, "10.210.1.10")
 		mustReach(t, ofCaller, "a", "10.210.1.11")
