@@ -210,8 +210,9 @@ func (s *Standby) blockedNotice(v *state.View, st *api.Standby, cause string) ap
 	if n := v.Nodes.Ref(s.To); n != nil && n.Value.Availability != state.Active {
 		action = "when " + st.To + " can run tasks, run `gitopsctl node resume " + st.To + "`"
 	}
-	if kept := s.lastCopies(v); s.blocksNewStandby(v) {
-		cause += ", and it gets no new standby while this one is the last copy of " + state.ListSome(namesOf(kept))
+	if s.blocksNewStandby(v) {
+		kept := s.lastCopies(v)
+		cause += ", and it gets no new standby while this one may hold all that is left of " + state.ListSome(namesOf(kept))
 		action = "bring that data back on " + st.From + ", or give it up with " + forgetCommands(kept)
 	}
 	return noticef(catalog.StandbyBlocked, action, "%s cannot fail over%s", s.Name(), cause)
