@@ -32,9 +32,8 @@ func (s *stackRun) passGate() bool {
 	isPending := rel != nil && !deployment.IsUpToDate(*st, w)
 	followsHook := deployment.AwaitsFailureHook(st) && !w.Removal()
 	willRevert := followsHook && s.rollbackRelease() != nil
-	isKept := change.IsKept(st)                                   // it has passed its gate
-	isListed := isPending && !w.Removal() && rel.Stack.Node != "" // Accept has applied it unless its node was absent
-	hasGate := isListed || isPending && (deployment.GateOf(s.v, st, rel).Gated() || builds.AreNeeded(s.v, w.Release))
+	isKept := change.IsKept(st) // it has passed its gate
+	hasGate := isPending && (deployment.DeclaresGate(s.v, st, rel) || builds.AreNeeded(s.v, w.Release))
 	gated := hasGate || isPending && (hasAwaitedReturn || followsHook || isKept)
 	frozen := st.Pinned != nil || st.Suspended != nil || deployment.SuspendedInGit(w)
 	if !gated || frozen || willRevert {

@@ -176,6 +176,12 @@ func GateOf(v *state.View, s *state.Stack, next *state.Release) *manifest.Stack 
 	return &settings
 }
 
+// DeclaresGate reports whether a stack's next release needs approval, a sync window or a certain node.
+func DeclaresGate(v *state.View, s *state.Stack, next *state.Release) bool {
+	isListed := !s.Wanted.Removal() && next.Stack.Node != "" // Accept has applied it unless its node was absent
+	return isListed || GateOf(v, s, next).Gated()
+}
+
 // ApproveCommand returns the command that approves a revision of a source or a stack.
 func ApproveCommand(name string, rev manifest.Revision) string {
 	if rev.Commit == "" { // a plan of uncommitted files

@@ -233,8 +233,12 @@ func (c *Checker) classify(s *state.Stack) standing {
 // that source waits.
 func (c *Checker) awaitsSource(s *state.Stack) bool {
 	source := c.View.Sources.Ref(s.Source)
-	passesGate := deployment.AwaitsFailureHook(s) || builds.AreNeeded(c.View, s.Wanted.Release)
-	return source != nil && len(source.Value.Waiting) > 0 && !passesGate
+	if source == nil || len(source.Value.Waiting) == 0 {
+		return false
+	}
+	wanted := c.View.Releases.Ref(s.Wanted.Release)
+	hasGate := wanted != nil && deployment.DeclaresGate(c.View, s, &wanted.Value)
+	return !hasGate && !deployment.AwaitsFailureHook(s) && !builds.AreNeeded(c.View, s.Wanted.Release)
 }
 
 func (c *Checker) classifyDeployment(s *state.Stack) standing {
