@@ -16,7 +16,7 @@ const maxExposedPorts = 64
 func (w *Worker) UseDockerAPI(api taskrun.DockerAPI) { w.host.DockerAPI = api }
 
 // reportDockerFacts adds the start time and the images' ports and checks to the reports. They change only
-// while a task runs, so they cause no report of their own.
+// with a task's phase or health, so they cause no report of their own.
 func (w *Worker) reportDockerFacts(view *state.View, assigned []converge.Assignment) {
 	if view.Format < state.RecordsFormat {
 		return
@@ -29,6 +29,10 @@ func (w *Worker) reportDockerFacts(view *state.View, assigned []converge.Assignm
 		if report.Running() && !isKnown {
 			main := w.containersByID[taskrun.ContainerID(a.ID, a.Service, a.Service, report.Attempt)]
 			report.StartedUnix, report.Exposed = max(main.StartedAt.Unix(), 0), w.imagePorts(a.ID)
+		}
+		isPrepared := report.Phase == state.PhaseCreated || report.Phase == state.PhaseWaiting
+		if isPrepared && report.Exposed == nil { // Traefik is shown a successor before its start
+			report.Exposed = w.imagePorts(a.ID)
 		}
 		if report.Running() && report.Health == state.HealthHealthy {
 			report.PassesImageCheck = w.memoryOf(a.ID).images[a.Spec.Main().Name].Config.Health != nil
