@@ -44,14 +44,20 @@ func (m *Manager) ResetIdle(task string, from []netip.Addr, quiet time.Duration)
 
 // resetUnused resets the released connections on which neither side sends anything. A proxy dials for each waiting
 // request, but uses only some of those connections. The others would each block a worker of a server such as gunicorn.
-func (m *Manager) resetUnused(ctx context.Context, task string, released map[connection]bool) {
-	const silence, interval, watched = 500 * time.Millisecond, 125 * time.Millisecond, 3 * time.Second
+// Any other client may be such a proxy too, or merely slow, so it has time to repeat a lost segment.
+func (m *Manager) resetUnused(ctx context.Context, task string, released map[connection]bool, proxies []netip.Addr) {
+	const proxySilence, otherSilence = 500 * time.Millisecond, 5 * time.Second
+	const interval, watched = 125 * time.Millisecond, otherSilence + 2500*time.Millisecond
 	isUnused := func(s *tcpSocket) bool {
+		silence := otherSilence
+		if slices.Contains(proxies, s.peer.Addr()) {
+			silence = proxySilence
+		}
 		return released[connection{s.peer, s.local}] && s.info.Data_segs_in+s.info.Data_segs_out == 0 && s.isIdle(silence)
 	}
 	ctx, cancel := context.WithTimeout(ctx, watched)
 	defer cancel()
-	for pause := silence; ctxtime.Sleep(ctx, pause); pause = interval {
+	for pause := proxySilence; ctxtime.Sleep(ctx, pause); pause = interval {
 		if err := m.resetSockets(task, 1<<unix.BPF_TCP_ESTABLISHED, isUnused); err != nil {
 			m.log.Debug("failed to reset unused connections", "task", task, "error", err) // the task may be gone
 			return

@@ -31,6 +31,8 @@ type Wait struct {
 	Refused []uint16 // other new flows to these are refused
 	// Callers are exempt from both. They wait only where they would otherwise be refused.
 	Callers []netip.Addr
+	// Proxies are known to leave some of their connections unused, so those are reset soon after their release.
+	Proxies []netip.Addr
 	// IsAdmitted ends [Manager.Withhold] in the same step, so that it refuses no released client.
 	IsAdmitted bool
 }
@@ -57,7 +59,7 @@ func (m *Manager) SetWait(ctx context.Context, task string, w Wait, lifetime tim
 	}
 	if err = room.filter(w, lifetime); err == nil {
 		if released := room.syns.replay(); len(released) > 0 {
-			go m.resetUnused(ctx, task, released)
+			go m.resetUnused(ctx, task, released, w.Proxies)
 		}
 	}
 	if w.IsOver() {

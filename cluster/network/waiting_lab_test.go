@@ -193,23 +193,31 @@ func TestLabConnectionsWait(t *testing.T) {
 		mustReach(t, ofCaller, "a", "10.210.1.11")
 		mustReach(t, ofVisitor, "a", "192.0.2.2")
 	})
-	t.Run("a released connection that nobody uses is reset", func(t *testing.T) {
+	t.Run("a released connection that nobody uses is reset, and a slow client's is not", func(t *testing.T) {
 		prepare(t, "e", "10.210.1.14", time.Minute)
 		silent, err := within(t, m.pin("e"), func() (net.Listener, error) { return net.Listen("tcp", ":80") })
 		check(t, err)
 		defer silent.Close()
-		first, second := dialWaiting(t, m, proxy, byName, "e"), dialWaiting(t, m, proxy, byName, "e")
-		check(t, m.SetWait(t.Context(), "e", Wait{IsAdmitted: true}, 0))
-		used, unused := <-first, <-second
-		check(t, errors.Join(used.err, unused.err))
+		ofProxy := []<-chan dialResult{dialWaiting(t, m, proxy, byName, "e"), dialWaiting(t, m, proxy, byName, "e")}
+		ofVisitor := []<-chan dialResult{dialWaiting(t, m, visitor, published, "e"), dialWaiting(t, m, visitor, published, "e")}
+		check(t, m.SetWait(t.Context(), "e", Wait{IsAdmitted: true, Proxies: addrs("10.210.1.3")}, 0))
+		used, spare, slow, unused := <-ofProxy[0], <-ofProxy[1], <-ofVisitor[0], <-ofVisitor[1]
+		check(t, errors.Join(used.err, spare.err, slow.err, unused.err))
+		mustRead := func(name string, c net.Conn, limit time.Duration, want error) {
+			t.Helper()
+			check(t, c.SetReadDeadline(time.Now().Add(limit)))
+			if _, err := c.Read(make([]byte, 1)); !errors.Is(err, want) {
+				t.Fatalf("the %s connection got %v, want %v", name, err, want)
+			}
+		}
 		_, err = used.Write([]byte("GET"))
-		check(t, errors.Join(err, unused.SetDeadline(time.Now().Add(patient))))
-		if _, err := unused.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) {
-			t.Errorf("the unused connection got %v", err)
-		}
-		check(t, used.SetDeadline(time.Now().Add(time.Second)))
-		if _, err := used.Read(make([]byte, 1)); !errors.Is(err, os.ErrDeadlineExceeded) {
-			t.Errorf("the used connection got %v", err)
-		}
+		check(t, err)
+		mustRead("spare", spare, patient, syscall.ECONNRESET)
+		mustRead("slow", slow, time.Second, os.ErrDeadlineExceeded)
+		_, err = slow.Write([]byte("GET"))
+		check(t, err)
+		mustRead("unused", unused, patient, syscall.ECONNRESET)
+		mustRead("used", used, time.Second, os.ErrDeadlineExceeded)
+		mustRead("slow", slow, 10*time.Millisecond, os.ErrDeadlineExceeded)
 	})
 }

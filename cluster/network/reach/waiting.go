@@ -107,7 +107,7 @@ func (m *Manager) applyWait(
 	if !w.until.IsZero() {
 		lifetime = max(0, w.until.Sub(now))
 	}
-	next := network.Wait{IsAdmitted: isAdmitted}
+	next := network.Wait{IsAdmitted: isAdmitted, Proxies: neighboursOf(t, services, discovery.IsProxy)}
 	if lifetime > 0 {
 		next.Ports = slices.DeleteFunc(slices.Clone(s.Gap.Ports), func(p uint16) bool { return isAdmitted && slices.Contains(open, p) })
 		wake = plan.Earlier(wake, w.until)
@@ -152,13 +152,20 @@ func routedPorts(gap *state.Gap, spec *manifest.Service) []uint16 {
 
 // callersOf returns the addresses of the tasks that reach a starting task by its name. Traefik and the clients of a
 // Kubernetes Service reach only ready tasks.
-func callersOf(successor endpoints.Task, services []endpoints.Service) (addrs []netip.Addr) {
+func callersOf(successor endpoints.Task, services []endpoints.Service) []netip.Addr {
 	awaitsReadiness := func(f manifest.Frontend) bool { return !f.NotReady }
 	if slices.ContainsFunc(successor.Manifest.Frontends, awaitsReadiness) {
 		return nil
 	}
+	return neighboursOf(successor, services, func(spec *manifest.Service) bool { return !discovery.IsDockerTraefik(spec) })
+}
+
+// neighboursOf returns the addresses that the tasks of some services have on the networks of a successor.
+func neighboursOf(
+	successor endpoints.Task, services []endpoints.Service, isSelected func(*manifest.Service) bool,
+) (addrs []netip.Addr) {
 	for _, s := range services {
-		if discovery.IsDockerTraefik(s.Manifest) {
+		if !isSelected(s.Manifest) {
 			continue
 		}
 		for _, at := range successor.Manifest.Networks {
