@@ -21,7 +21,7 @@ func (s *serviceRun) splitRoomless(
 	if target.Autoscale == nil || svc.Step == state.StepDone {
 		return slots, nil
 	}
-	wanted := deployment.WantedReplicas(s.v, svc, target)
+	wanted := rollout.WantedReplicas(s.v, svc, target)
 	isAdded := func(slot rollout.Slot) bool {
 		return isEmptySlot(slot) && slot.Number > max(target.Autoscale.Min, 1) && slot.Number <= wanted
 	}

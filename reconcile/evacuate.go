@@ -28,7 +28,7 @@ func (s *serviceRun) slotNumbers(svc *state.Service, target *manifest.Service) [
 		s.slotNodes = s.ix.nodes.GlobalSlots(s.name, target, s.ix.platforms(svc.Target))
 		return state.Keys(s.slotNodes)
 	}
-	out := make([]int, deployment.WantedReplicas(s.v, svc, target)+s.canarySlots(svc, target))
+	out := make([]int, rollout.WantedReplicas(s.v, svc, target)+s.canarySlots(svc, target))
 	for i := range out {
 		out[i] = i + 1
 	}

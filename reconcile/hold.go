@@ -56,7 +56,7 @@ func (s *serviceRun) applyHolds(svc *state.Service, target *manifest.Service, it
 		stopping := t.Desired == state.DesiredStop
 		at := slices.IndexFunc(holds, func(h state.Hold) bool { return h.Stops(t) })
 		switch {
-		case !stopping && deployment.IsFinishedRun(s.v, t, r.Value):
+		case !stopping && rollout.IsFinishedRun(s.v, t, r.Value):
 			if s.blocksNetwork(&t) { // its node then detaches it
 				t.Addrs = nil
 				*item = append(*item, state.Put(id, e.Version, t))

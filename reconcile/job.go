@@ -32,7 +32,7 @@ func (s *serviceRun) prepareJob(svc *state.Service) {
 	}
 	if svc.Asked != nil {
 		s.run.Request = svc.Asked.Request
-		if deployment.IsSpared(s.v, svc) {
+		if rollout.IsSpared(s.v, svc) {
 			svc.Instead = ""
 		}
 	}

@@ -124,7 +124,7 @@ func (s *serviceDraft) stepRollout() {
 	if svc.Step == state.StepPaused {
 		in.ProvenAt = probation.ProvenAt(s.v, s.key, svc)
 	}
-	in.Target.Replicas = deployment.WantedReplicas(s.v, svc, s.target)
+	in.Target.Replicas = rollout.WantedReplicas(s.v, svc, s.target)
 	if s.holdsHostPorts(s.target) {
 		in.Target.Update.StartFirst = false
 		in.Target.Rollback.StartFirst = false

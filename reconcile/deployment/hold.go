@@ -5,6 +5,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
+	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -19,20 +20,11 @@ func UnstoppedTasks(v *state.View, stack string, hold state.Hold) []state.Task {
 	var tasks []state.Task
 	for id, e := range v.Tasks.Below(stack + "/") {
 		r, _ := v.Reports.Get(id)
-		if hold.Stops(e.Value) && r.Value.Phase != state.PhaseGone && !IsFinishedRun(v, e.Value, r.Value) {
+		if hold.Stops(e.Value) && r.Value.Phase != state.PhaseGone && !rollout.IsFinishedRun(v, e.Value, r.Value) {
 			tasks = append(tasks, e.Value)
 		}
 	}
 	return tasks
-}
-
-// IsFinishedRun reports whether a task has a result that a hold must keep.
-func IsFinishedRun(v *state.View, t state.Task, r state.Report) bool {
-	spec := v.Specs.Ref(t.Spec)
-	if spec == nil || !r.HasFinished() {
-		return false
-	}
-	return r.Phase == state.PhaseComplete || spec.Value.Service.Job()
 }
 
 // IsRollingBackData reports whether a rollback of the stack also restores its data.

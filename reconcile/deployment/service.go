@@ -56,24 +56,6 @@ func IsOneTimeJob(spec *manifest.Service) bool {
 	return spec != nil && spec.Job() && spec.Schedule == nil
 }
 
-// IsSpared reports whether a job was rolled back from a version without replicas, such as an install hook after an
-// upgrade. No task can stand in for its earlier run, so it has none.
-func IsSpared(v *state.View, svc *state.Service) bool {
-	if svc.Instead == "" {
-		return false
-	}
-	from := v.Specs.Ref(svc.Instead)
-	return from != nil && from.Value.Service.Mode == manifest.ReplicatedJob && from.Value.Service.Replicas == 0
-}
-
-// WantedReplicas returns the number of slots of a service that is not global.
-func WantedReplicas(v *state.View, svc *state.Service, spec *manifest.Service) int {
-	if IsSpared(v, svc) {
-		return 0
-	}
-	return svc.Replicas(spec)
-}
-
 // IsScaledToZero reports whether a service should have no task under a spec.
 func IsScaledToZero(svc *state.Service, spec *manifest.Service) bool {
 	return svc.Replicas(spec) == 0 && !spec.IsGlobal()

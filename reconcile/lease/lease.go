@@ -11,10 +11,10 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
+	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -127,7 +127,7 @@ const ReasonFenced = "task.fenced"
 func HasStopped(v *state.View, t state.Task, now plan.Now) (stopped bool, at time.Time) {
 	r, _ := v.Reports.Get(t.ID)
 	switch {
-	case v.Nodes.Ref(t.Node) == nil, r.Value.Phase == state.PhaseGone, deployment.IsFinishedRun(v, t, r.Value):
+	case v.Nodes.Ref(t.Node) == nil, r.Value.Phase == state.PhaseGone, rollout.IsFinishedRun(v, t, r.Value):
 		return true, at
 	case !IsExclusive(v, t.Spec), !nodes.IsLost(v, t.Node) && !nodes.IsTaskUnacknowledged(v, t, r.Value):
 		return false, at

@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
-	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
+	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/team"
@@ -169,7 +169,7 @@ func Desired(v *state.View, stack string, spec *state.Spec) int {
 	}
 	if !spec.Service.IsGlobal() {
 		svc, _ := v.Services.Get(state.ServiceKey(stack, spec.Service.Name))
-		return deployment.WantedReplicas(v, &svc.Value, &spec.Service)
+		return rollout.WantedReplicas(v, &svc.Value, &spec.Service)
 	}
 	pins := NewCache(v).GlobalSlots(stack, &spec.Service, spec.Platforms)
 	maps.DeleteFunc(pins, func(_ int, node string) bool { return IsAbsent(v, node) })

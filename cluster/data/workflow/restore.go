@@ -234,7 +234,7 @@ func isRetargeted(v *state.View, stack string) bool {
 // Otherwise the next update would skip its migration.
 func rerunJobs(v *state.View, stack string, now time.Time) (item state.Item) {
 	for key, e := range v.Services.Below(stack + "/") {
-		if svc := e.Value; svc.Instead != "" && !deployment.IsSpared(v, &svc) {
+		if svc := e.Value; svc.Instead != "" && !rollout.IsSpared(v, &svc) {
 			svc.Instead = ""
 			rollout.Restart(&svc, now)
 			item = append(item, state.Put(key, e.Version, svc))

@@ -12,8 +12,8 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/disk/volume"
 	"github.com/gitopsd/gitopsd/cluster/tasks/taskops"
-	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/images"
+	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -86,7 +86,7 @@ func (h handlers) departure(ctx context.Context, _ api.Reader, q api.StackQuery)
 			out.Running = append(out.Running, s.Name)
 		}
 		for id, t := range v.TasksOf(state.ServiceKey(q.Stack, s.Name)) {
-			if report, _ := v.Reports.Get(id); deployment.IsFinishedRun(v, t.Value, report.Value) && !slices.Contains(out.Finished, s.Name) {
+			if report, _ := v.Reports.Get(id); rollout.IsFinishedRun(v, t.Value, report.Value) && !slices.Contains(out.Finished, s.Name) {
 				out.Finished = append(out.Finished, s.Name)
 			}
 		}
