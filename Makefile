@@ -167,7 +167,7 @@ vm: check ## test the demo, the package and a reboot in Debian 12 and 13 and on 
 soak: check ## run 5000 simulation seeds, random property tests, strict index and concern tests, soak-data, histories, then each fuzz target for FUZZTIME
 	SIM_DATA=2000 SIM_CONCERNS=1000 SIM_LASTING=2000 SIM_RELEASES=2000 $(MAKE) sim SIM_SEEDS=5000 TESTFLAGS='-timeout 3h'
 	RAPID_SEED=0 RAPID_CHECKS=2000 $(MAKE) unit TESTFLAGS='-count=1 -timeout 3h'
-	GO=$(GO) INDEX_SOAK=1 .ci/test -count=1 -timeout 3h ./reconcile
+	GO=$(GO) INDEX_SOAK=1 .ci/test -count=1 -timeout 3h ./reconcile/decide
 	CONCERN_SOAK=10m $(MAKE) acceptance TESTFLAGS='-run Concern -parallel 1'
 	$(MAKE) soak-data histories
 	git grep -o '^func Fuzz[A-Za-z0-9]*' -- '*_test.go' | while IFS=': ' read -r file _ name; do \

@@ -8,9 +8,9 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/member/recovery"
 	"github.com/gitopsd/gitopsd/cluster/transport/gossip"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
-	"github.com/gitopsd/gitopsd/reconcile/nodes"
+	"github.com/gitopsd/gitopsd/reconcile/decide"
+	"github.com/gitopsd/gitopsd/reconcile/placement/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -47,7 +47,7 @@ func stoppedAgents(v *state.View, seen []nodes.Sighting) (out []api.Notice) {
 
 // overcommittedNodes reports the nodes whose tasks reserve more than they have.
 func overcommittedNodes(v *state.View) (out []api.Notice) {
-	reasons := reconcile.Overcommitted(v)
+	reasons := decide.Overcommitted(v)
 	for _, node := range state.Keys(reasons) {
 		notice := api.Notice{Node: node, Reason: reasons[node].Reason, Action: "lower the reservations in Git"}
 		if reasons[node].IsOnlyCPU {

@@ -14,8 +14,8 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/member/recovery"
 	"github.com/gitopsd/gitopsd/cluster/store"
 	"github.com/gitopsd/gitopsd/policy"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
+	"github.com/gitopsd/gitopsd/reconcile/decide"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -32,7 +32,7 @@ type leader struct {
 
 	decided uint64               // index up to which all stacks were decided
 	wakes   map[string]time.Time // log time at which each stack is due again
-	index   reconcile.Index
+	index   decide.Index
 
 	gossipChanged <-chan struct{} // nil on a standalone node
 	nodesWake     time.Time       // log time at which liveness is due again, or zero

@@ -10,7 +10,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/keeper/lease"
-	leaserules "github.com/gitopsd/gitopsd/reconcile/lease"
+	leaserules "github.com/gitopsd/gitopsd/reconcile/placement/lease"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/plain/ctxtime"

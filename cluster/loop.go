@@ -11,11 +11,11 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/cluster/member/membership"
-	"github.com/gitopsd/gitopsd/reconcile"
-	"github.com/gitopsd/gitopsd/reconcile/gc"
-	"github.com/gitopsd/gitopsd/reconcile/nodes"
+	"github.com/gitopsd/gitopsd/reconcile/decide"
+	"github.com/gitopsd/gitopsd/reconcile/placement/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes/gc"
 )
 
 // replicationCheckInterval is how often the leader polls for nodes that stopped replicating.
@@ -27,7 +27,7 @@ func (l *leader) runDecisionLoop(ctx context.Context, _ control.Leader) error {
 		return err
 	}
 	// A previous run may have failed before committing its plan, so decide everything again.
-	l.decided, l.index = 0, reconcile.Index{}
+	l.decided, l.index = 0, decide.Index{}
 	wake := time.NewTimer(0)
 	defer wake.Stop()
 	for {
@@ -153,7 +153,7 @@ func (l *leader) decideStacks(ctx context.Context, view *state.View) (bool, erro
 
 // ProposePlan commits a plan. Conflicting items are skipped and decided again from the newer view.
 func (l *leader) ProposePlan(ctx context.Context, plan *plan.Plan, view *state.View) error {
-	reconcile.WordEvents(view, plan)
+	decide.WordEvents(view, plan)
 	for _, s := range plan.Steps {
 		l.log.Info("plan", "action", string(s.Action), "source", s.Source, "stack", s.Stack, "service", s.Service,
 			"task", s.Task, "revision", s.Revision.String(), "reason", s.Reason.ID, "message", s.Reason.Message)

@@ -8,7 +8,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/keeper/lease"
 	"github.com/gitopsd/gitopsd/cluster/transport/gossip"
 	"github.com/gitopsd/gitopsd/fixtures/kit/wait"
-	leaserules "github.com/gitopsd/gitopsd/reconcile/lease"
+	leaserules "github.com/gitopsd/gitopsd/reconcile/placement/lease"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 

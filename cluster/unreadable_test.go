@@ -8,8 +8,8 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
+	"github.com/gitopsd/gitopsd/reconcile/placement/team"
 	"github.com/gitopsd/gitopsd/reconcile/state"
-	"github.com/gitopsd/gitopsd/reconcile/team"
 )
 
 func TestRecordsOfANewerBuild(t *testing.T) {

@@ -15,7 +15,7 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
-	"github.com/gitopsd/gitopsd/reconcile/team"
+	"github.com/gitopsd/gitopsd/reconcile/placement/team"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 

@@ -3,7 +3,7 @@ package api
 import (
 	"time"
 
-	"github.com/gitopsd/gitopsd/reconcile/builds"
+	"github.com/gitopsd/gitopsd/reconcile/release/builds"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/status/verdict"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
+	"github.com/gitopsd/gitopsd/reconcile/decide"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
 )
@@ -115,7 +115,7 @@ func (r Reader) addConcerns(v *state.View, st *Status, isOneStack bool) {
 	others := slices.DeleteFunc(sourcesOf(v), func(s SourceStatus) bool { return r.caller.ownsSource(s.Name) })
 	notices := r.caller.selectActions(noticesOf(v, r.backend))
 	if isOneStack && len(st.Stacks) == 1 {
-		for _, why := range reconcile.CrowdedServices(v, st.Stacks[0].Name) {
+		for _, why := range decide.CrowdedServices(v, st.Stacks[0].Name) {
 			notices = append(notices, Notice{Stack: st.Stacks[0].Name, Service: why.Cause.Service, Reason: why, Severity: SeverityInfo})
 		}
 	}

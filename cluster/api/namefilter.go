@@ -7,8 +7,8 @@ import (
 	"sync"
 
 	"github.com/gitopsd/gitopsd/cluster/status/explain"
+	"github.com/gitopsd/gitopsd/reconcile/placement/team"
 	"github.com/gitopsd/gitopsd/reconcile/state"
-	"github.com/gitopsd/gitopsd/reconcile/team"
 )
 
 // nameFilter replaces the names that a caller may not learn.

@@ -10,7 +10,7 @@ import (
 	"sync"
 
 	"github.com/gitopsd/gitopsd/cluster/internal/clip"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/decide"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
@@ -266,7 +266,7 @@ func ChangeNode(v *state.View, op Operation) (id string, next state.Node, messag
 	}
 	message = fmt.Sprintf(message, subject)
 	if op.Kind == OpNodeDrain {
-		impact := reconcile.DrainImpact(v, id, plan.Now{Log: v.At, Wall: WallTime(v, v.At)})
+		impact := decide.DrainImpact(v, id, plan.Now{Log: v.At, Wall: WallTime(v, v.At)})
 		message = clip.Marked(strings.Join(append([]string{message}, impact...), " "), maxDrainMessage)
 	}
 	return id, next, message, nil

@@ -13,6 +13,7 @@ import (
 	"net/http"
 	"net/url"
 	"os"
+	"path"
 	"reflect"
 	"slices"
 	"strconv"
@@ -469,7 +470,7 @@ func schemaName(t reflect.Type) string {
 		return "api." + t.Name()
 	}
 	_, name, isOfCore := strings.Cut(t.PkgPath(), "/reconcile/")
-	if isOfCore && !slices.Contains([]string{"autoscale", "routes", "state", "team"}, name) {
+	if isOfCore && !slices.Contains([]string{"autoscale", "routes", "state", "team"}, path.Base(name)) {
 		return "reconcile." + t.Name()
 	}
 	if strings.HasSuffix(t.PkgPath(), "/policy/model") {

@@ -6,12 +6,12 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/status/verdict"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/accept/forecast"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
-	"github.com/gitopsd/gitopsd/reconcile/forecast"
+	"github.com/gitopsd/gitopsd/reconcile/decide"
 	"github.com/gitopsd/gitopsd/reconcile/operate"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
-	"github.com/gitopsd/gitopsd/reconcile/rollout"
+	"github.com/gitopsd/gitopsd/reconcile/service/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -237,5 +237,5 @@ func planDrain(_ context.Context, r Reader, q DrainQuery) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	return append([]string{}, reconcile.DrainImpact(v, id, plan.Now{Log: v.At, Wall: WallTime(v, v.At)})...), nil
+	return append([]string{}, decide.DrainImpact(v, id, plan.Now{Log: v.At, Wall: WallTime(v, v.At)})...), nil
 }

@@ -3,7 +3,7 @@ package runtime
 import (
 	"context"
 
-	"github.com/gitopsd/gitopsd/reconcile/team"
+	"github.com/gitopsd/gitopsd/reconcile/placement/team"
 )
 
 type pullerKey struct{}

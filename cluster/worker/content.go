@@ -5,8 +5,8 @@ import (
 	"path/filepath"
 
 	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
-	"github.com/gitopsd/gitopsd/reconcile/gc"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes/gc"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/gitopsd/gitopsd/cluster/store/blob"
-	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/service/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
-	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/service/converge"
 )
 
 // This file gives host-network tasks the names of their stack's services, in /etc/hosts. Their resolv.conf stays the

@@ -3,7 +3,7 @@ package worker
 import (
 	"time"
 
-	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/service/converge"
 )
 
 // This file lets exclusive tasks run only while they hold a lease. The keeper kills them when it expires, because this

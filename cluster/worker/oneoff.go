@@ -6,7 +6,7 @@ import (
 	"errors"
 
 	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
-	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/service/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 

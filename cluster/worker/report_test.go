@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
-	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/service/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 

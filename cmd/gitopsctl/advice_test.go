@@ -60,7 +60,7 @@ func checkCommand(words []string) error {
 // Every command in the recorded output of the scenarios can be pasted. The scripts check their own next steps.
 func TestAdviceOfScenarios(t *testing.T) {
 	total := 0
-	for _, root := range []string{"../../reconcile/testdata", "../../reconcile/moves_test.golden"} {
+	for _, root := range []string{"../../reconcile/decide/testdata", "../../reconcile/decide/moves_test.golden"} {
 		err := filepath.WalkDir(root, func(path string, entry fs.DirEntry, err error) error {
 			if err != nil || entry.IsDir() {
 				return err

@@ -14,7 +14,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/api/report"
-	"github.com/gitopsd/gitopsd/reconcile/jobs"
+	"github.com/gitopsd/gitopsd/reconcile/release/jobs"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"

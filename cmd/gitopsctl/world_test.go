@@ -18,8 +18,8 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/fixtures/kit/scenario"
 	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
+	"github.com/gitopsd/gitopsd/reconcile/decide"
 	"github.com/gitopsd/gitopsd/reconcile/operate"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -310,7 +310,7 @@ func (w *world) Operate(ctx context.Context, op api.Operation) (api.Result, erro
 	case api.OpRun:
 		var err error
 		version := scenario.CurrentVersion(v, op.Stack, op.Service)
-		if item, err = reconcile.BeginOneOffAt(v, op.Stack, op.Service, op.ID, version, plan.Now{Log: scriptNow}); err != nil {
+		if item, err = decide.BeginOneOffAt(v, op.Stack, op.Service, op.ID, version, plan.Now{Log: scriptNow}); err != nil {
 			return res, api.Conflictf("%v", err)
 		}
 	case api.OpSuspend:

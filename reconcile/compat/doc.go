@@ -42,7 +42,7 @@
 //
 // # Stacks that 0.4.0 deployed
 //
-//   - [deferLifetimes], [HasUnknownClaims], formerVIP in reconcile/internal/address and deployedBinding in
+//   - [deferLifetimes], [HasUnknownClaims], formerVIP in reconcile/network/address and deployedBinding in
 //     sync/kubernetes: Services, claims and pods had no lifetimes of their own.
 //   - [PredatesReading]: a route or port of a private ingress class, gateway or load balancer keeps serving everyone.
 //   - cluster/worker/stoporder.go: a pod is recognized by its DNS domain, because its service has no kind.

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/gitopsd/gitopsd/reconcile/internal/address"
+	"github.com/gitopsd/gitopsd/reconcile/network/address"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 

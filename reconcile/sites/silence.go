@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/gitopsd/gitopsd/reconcile/discovery"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
+	"github.com/gitopsd/gitopsd/reconcile/sites/discovery"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 

@@ -3,7 +3,7 @@ package sites
 import (
 	"time"
 
-	"github.com/gitopsd/gitopsd/reconcile/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/release/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 

@@ -3,11 +3,11 @@ package sites
 import (
 	"slices"
 
-	"github.com/gitopsd/gitopsd/reconcile/discovery"
-	"github.com/gitopsd/gitopsd/reconcile/endpoints"
-	"github.com/gitopsd/gitopsd/reconcile/internal/imagecheck"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
-	"github.com/gitopsd/gitopsd/reconcile/nodes"
+	"github.com/gitopsd/gitopsd/reconcile/network/endpoints"
+	"github.com/gitopsd/gitopsd/reconcile/placement/nodes"
+	"github.com/gitopsd/gitopsd/reconcile/service/imagecheck"
+	"github.com/gitopsd/gitopsd/reconcile/sites/discovery"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 

@@ -11,7 +11,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/cluster/data/disklook"
 	"github.com/gitopsd/gitopsd/cluster/disk/volumeid"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/decide"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/volumes"
 )
@@ -71,7 +71,7 @@ func choose(ctx context.Context, r feature.Request, _ struct{}) (api.Result, err
 		if v.Volumes.Ref(r.Volume) == nil {
 			return api.NotFoundf("volume", r.Volume, control.Keys(v.Volumes))
 		}
-		changes, message, err := reconcile.ChooseVolume(v, r.Volume, r.Leader.Now())
+		changes, message, err := decide.ChooseVolume(v, r.Volume, r.Leader.Now())
 		if err != nil {
 			return api.Conflictf("%v", err)
 		}

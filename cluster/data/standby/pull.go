@@ -15,7 +15,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/data/standby/plan"
 	"github.com/gitopsd/gitopsd/cluster/data/standby/replica"
 	"github.com/gitopsd/gitopsd/cluster/disk/filetree"
-	"github.com/gitopsd/gitopsd/reconcile/nodes"
+	"github.com/gitopsd/gitopsd/reconcile/placement/nodes"
 	"github.com/gitopsd/gitopsd/sync/plain/ctxtime"
 )
 

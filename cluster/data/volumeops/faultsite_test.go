@@ -31,11 +31,11 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/store/seal"
 	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/fixtures/kit/scenario"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
-	"github.com/gitopsd/gitopsd/reconcile/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/decide"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
+	"github.com/gitopsd/gitopsd/reconcile/release/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -287,7 +287,7 @@ func (s *testSite) advance(elapsed time.Duration) {
 	defer s.ticking.Unlock()
 	now := s.Now().Log.Add(elapsed)
 	s.now.Store(&plan.Now{Log: now, Wall: now})
-	s.apply(reconcile.Decide(s.View(), s.Now()).Items...)
+	s.apply(decide.Decide(s.View(), s.Now()).Items...)
 	if _, err := s.agents["n1"].step(s.Context(), s, []string{"shop"}); err != nil {
 		s.Errorf("the leader has failed: %v", err)
 	}

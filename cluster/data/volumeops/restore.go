@@ -22,8 +22,8 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/disk/writablemount"
 	"github.com/gitopsd/gitopsd/cluster/internal/durable"
 	"github.com/gitopsd/gitopsd/cluster/runtime"
+	"github.com/gitopsd/gitopsd/reconcile/placement/team"
 	"github.com/gitopsd/gitopsd/reconcile/state"
-	"github.com/gitopsd/gitopsd/reconcile/team"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 

@@ -21,9 +21,9 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/disk/treepatch"
 	"github.com/gitopsd/gitopsd/cluster/disk/volume"
 	"github.com/gitopsd/gitopsd/cluster/network"
-	"github.com/gitopsd/gitopsd/reconcile/migration"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/volumes"
+	"github.com/gitopsd/gitopsd/reconcile/volumes/migration"
 )
 
 // This file proves that restoring a failed task's checkpoints hides no write that anybody relies on. The evidence is in

@@ -3,7 +3,7 @@ package workflow
 import (
 	"slices"
 
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/decide"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/volumes"
 )
@@ -13,7 +13,7 @@ import (
 func init() {
 	volumes.DeclareClaims(claims)
 	volumes.DeclareSnapshots(string(histories), hasSnapshot)
-	reconcile.DeclareRollbackPlanner(describeRollback)
+	decide.DeclareRollbackPlanner(describeRollback)
 }
 
 // hasSnapshot reports whether a backup of a service has succeeded.

@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/disk/volumeid"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
-	"github.com/gitopsd/gitopsd/reconcile/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/decide"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
+	"github.com/gitopsd/gitopsd/reconcile/release/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/reconcile/volumes"
@@ -266,7 +266,7 @@ func checkStop(v *state.View, op *Operation, now plan.Now) string {
 	if len(tasks) == 0 || op.Rollback != nil || op.Undoes != "" { // other specs will start
 		return ""
 	}
-	if why := reconcile.CheckRestart(v, tasks, changes, now); why != "" {
+	if why := decide.CheckRestart(v, tasks, changes, now); why != "" {
 		return "a service could not start again: " + why
 	}
 	return ""

@@ -8,9 +8,9 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/fixtures/kit/scenario"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
+	"github.com/gitopsd/gitopsd/reconcile/decide"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -264,7 +264,7 @@ func TestPlanOfAnotherSourceLeavesOutAWaitingMove(t *testing.T) {
 			w.apply(state.Item{state.Set("team", state.Source{Name: "team"})})
 			in, err := scenario.Intake("team", "d", "blog\n  web web:1")
 			w.must(err)
-			plan, err := reconcile.Forecast(w.view(), in, w.now)
+			plan, err := decide.Forecast(w.view(), in, w.now)
 			w.must(err)
 			stacks := ""
 			for _, step := range plan.Steps {

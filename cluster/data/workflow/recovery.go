@@ -7,12 +7,12 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/disk/volumeid"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/data"
-	"github.com/gitopsd/gitopsd/reconcile/machine"
+	"github.com/gitopsd/gitopsd/reconcile/decide"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/volumes"
+	"github.com/gitopsd/gitopsd/reconcile/volumes/machine"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -184,7 +184,7 @@ func checkTakeover(v *state.View, now plan.Now, volumes []state.Volume, to strin
 			}
 		}
 	}
-	return reconcile.CheckRestart(v, tasks, reassignVolumes(v, move), now)
+	return decide.CheckRestart(v, tasks, reassignVolumes(v, move), now)
 }
 
 // asMove returns the move that changes the same records as a takeover.

@@ -9,13 +9,13 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/disk/volumeid"
 	"github.com/gitopsd/gitopsd/cluster/status/verdict"
-	"github.com/gitopsd/gitopsd/reconcile/deployment"
-	"github.com/gitopsd/gitopsd/reconcile/images"
-	"github.com/gitopsd/gitopsd/reconcile/migration"
-	"github.com/gitopsd/gitopsd/reconcile/rollout"
+	"github.com/gitopsd/gitopsd/reconcile/release/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/release/images"
+	"github.com/gitopsd/gitopsd/reconcile/service/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/reconcile/volumes"
+	"github.com/gitopsd/gitopsd/reconcile/volumes/migration"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 

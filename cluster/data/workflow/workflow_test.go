@@ -11,11 +11,11 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/fixtures/kit/scenario"
 	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
-	"github.com/gitopsd/gitopsd/reconcile/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/decide"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
+	"github.com/gitopsd/gitopsd/reconcile/release/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -114,7 +114,7 @@ func (w *world) run(skip time.Duration) {
 	for range 60 {
 		w.now.Log = w.now.Log.Add(time.Second)
 		w.now.Wall = w.now.Log
-		w.apply(reconcile.Decide(w.view(), w.now).Items...)
+		w.apply(decide.Decide(w.view(), w.now).Items...)
 		items, _ := Step(w.view(), w.now, "n1", []string{"shop", "wiki"})
 		w.apply(items...)
 		w.runTasks()

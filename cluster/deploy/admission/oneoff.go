@@ -8,9 +8,9 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/policy"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
+	"github.com/gitopsd/gitopsd/reconcile/decide"
 	"github.com/gitopsd/gitopsd/reconcile/operate"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -29,7 +29,7 @@ func (rv *Reviewer) LatestStack(s *state.Stack) *manifest.Stack {
 
 // CheckOneOff returns an error of kind Denied if policy does not allow a stored version of a service to start. It gives
 // the version the digest that it has evaluated.
-func (rv *Reviewer) CheckOneOff(ctx context.Context, s *state.Stack, version *reconcile.OneOffVersion) error {
+func (rv *Reviewer) CheckOneOff(ctx context.Context, s *state.Stack, version *decide.OneOffVersion) error {
 	v := rv.View()
 	service := *v.ServiceSpec(version.Spec)
 	spec, _ := v.Rendered(version.Release)

@@ -9,9 +9,9 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/policy"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
+	"github.com/gitopsd/gitopsd/reconcile/decide"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -59,7 +59,7 @@ func (rv *Reviewer) policySteps(v *state.View, b *manifest.Bundle, next *policy.
 		in := accept.Intake{Source: source.Name, Relation: accept.RelationForward, Now: rv.Now().Log}
 		// The bundle has no revision, because a merge has another commit to approve.
 		in.Bundle = &manifest.Bundle{Source: source.Name, EmptiesPolicy: true}
-		plan, _ := reconcile.Preview(v, in, rv.Now()) // it fails only for an unknown source
+		plan, _ := decide.Preview(v, in, rv.Now()) // it fails only for an unknown source
 		steps = plan.Steps
 	}
 	if changes := cmp.Or(rv.engine.Load(), next).ChangesTo(next); len(changes) > 0 {

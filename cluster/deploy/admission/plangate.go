@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/policy"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/accept"
+	"github.com/gitopsd/gitopsd/reconcile/decide"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -24,7 +24,7 @@ func (rv *Reviewer) reviewPlan(
 	if _, ok := v.Sources.Get(in.Source); !ok || engine == nil || !engine.JudgesPlans() {
 		return in.Reviews, nil
 	}
-	plan, err := reconcile.Preview(v, in, rv.Now())
+	plan, err := decide.Preview(v, in, rv.Now())
 	if err != nil {
 		return nil, fmt.Errorf("evaluate policy for the plan of %s: %w", in.Bundle.Revision, err)
 	}

@@ -11,12 +11,12 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/deploy/filediff"
 	"github.com/gitopsd/gitopsd/cluster/runtime"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
-	"github.com/gitopsd/gitopsd/reconcile/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/decide"
 	"github.com/gitopsd/gitopsd/reconcile/operate"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
+	"github.com/gitopsd/gitopsd/reconcile/release/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/reconcile/volumes"
@@ -139,7 +139,7 @@ func (rv *Reviewer) preview(ctx context.Context, loaded *Loaded) (api.Preview, e
 	if rv.cfg.LookAtHosts != nil {
 		input.LookAtHosts = rv.cfg.LookAtHosts(ctx)
 	}
-	plan, err := reconcile.Forecast(v, input, rv.Now())
+	plan, err := decide.Forecast(v, input, rv.Now())
 	if err != nil {
 		return api.Preview{}, fmt.Errorf("plan %s: %w", b.Revision, err)
 	}
@@ -149,7 +149,7 @@ func (rv *Reviewer) preview(ctx context.Context, loaded *Loaded) (api.Preview, e
 	rv.addImageWarnings(ctx, v, in, plan.Steps)
 	rv.addImageChanges(ctx, v, b, plan.Steps)
 	out := api.PreviewOf(v, b, plan.Steps)
-	out.Unchecked = reconcile.UncheckedServices(input, plan)
+	out.Unchecked = decide.UncheckedServices(input, plan)
 	if rv.cfg.UndoNotes != nil {
 		out.Checkpoints = rv.cfg.UndoNotes(ctx, b, plan.Steps)
 	}

@@ -1,6 +1,6 @@
 // Package analysis measures what the rollout of a new version is judged by.
 //
-// The flow: [github.com/gitopsd/gitopsd/reconcile/rollout.Due] says what is to be measured now. The leader has the nodes ask their tasks ([Ask]), or asks a Prometheus server
+// The flow: [github.com/gitopsd/gitopsd/reconcile/service/rollout.Due] says what is to be measured now. The leader has the nodes ask their tasks ([Ask]), or asks a Prometheus server
 // itself ([Query], with [Tasks] in the query), and [Judge] says what the value means. What was found goes into the log, where the rollout is decided. An error always says
 // that nothing could be measured; an answer that is bad is a finding.
 package analysis
@@ -22,7 +22,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/internal/outbound"
-	"github.com/gitopsd/gitopsd/reconcile/rollout"
+	"github.com/gitopsd/gitopsd/reconcile/service/rollout"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 	"github.com/gitopsd/gitopsd/sync/plain/retryafter"
 )

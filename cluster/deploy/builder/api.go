@@ -13,8 +13,8 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
-	"github.com/gitopsd/gitopsd/reconcile/builds"
 	"github.com/gitopsd/gitopsd/reconcile/operate"
+	"github.com/gitopsd/gitopsd/reconcile/release/builds"
 )
 
 func retry(ctx context.Context, r feature.Request, _ struct{}) (api.Result, error) {

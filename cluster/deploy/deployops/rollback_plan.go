@@ -6,7 +6,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/control/peer"
-	"github.com/gitopsd/gitopsd/reconcile/forecast"
+	"github.com/gitopsd/gitopsd/reconcile/accept/forecast"
 )
 
 // serveRollbackPlan asks the leader, which alone can render an earlier commit.

@@ -8,9 +8,9 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
-	"github.com/gitopsd/gitopsd/reconcile"
-	"github.com/gitopsd/gitopsd/reconcile/images"
+	"github.com/gitopsd/gitopsd/reconcile/decide"
 	"github.com/gitopsd/gitopsd/reconcile/operate"
+	"github.com/gitopsd/gitopsd/reconcile/release/images"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -85,7 +85,7 @@ func haveValuesChanged(v *state.View, s *state.Stack, since state.Outcome) bool 
 		return o.Trigger.IsValue() && o.Kind == state.Deployed && o.Started.After(since.Started)
 	}
 	earlier, _ := v.Rendered(since.Release)
-	hasNewSecrets := reconcile.HasOldValues(v, s, &earlier)
+	hasNewSecrets := decide.HasOldValues(v, s, &earlier)
 	return isNewValue(s.Outcome) || slices.ContainsFunc(s.History, isNewValue) || hasNewSecrets
 }
 

@@ -14,9 +14,9 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/deploy/analysis"
-	"github.com/gitopsd/gitopsd/reconcile/autoscale"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
-	"github.com/gitopsd/gitopsd/reconcile/scaling"
+	"github.com/gitopsd/gitopsd/reconcile/service/autoscale"
+	"github.com/gitopsd/gitopsd/reconcile/service/scaling"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 

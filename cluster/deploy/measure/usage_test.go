@@ -9,7 +9,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
-	"github.com/gitopsd/gitopsd/reconcile/autoscale"
+	"github.com/gitopsd/gitopsd/reconcile/service/autoscale"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )

@@ -7,7 +7,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/decide"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -41,7 +41,7 @@ func TestOnlyPreviewsLoseTheirDataDirectories(t *testing.T) {
 			t.Fatal(err)
 		}
 		isDeleted := false
-		for _, step := range reconcile.Decide(s.View(), plan.Now{Log: now}).Steps {
+		for _, step := range decide.Decide(s.View(), plan.Now{Log: now}).Steps {
 			isDeleted = isDeleted || step.Volume == "a/db"
 		}
 		if isDeleted != want {

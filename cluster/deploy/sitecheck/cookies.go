@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/gitopsd/gitopsd/reconcile/discovery"
+	"github.com/gitopsd/gitopsd/reconcile/sites/discovery"
 )
 
 // This file keeps the cookies of polls in memory. Many applications store a session for each request without one.

@@ -16,8 +16,8 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/member/backup"
 	"github.com/gitopsd/gitopsd/cluster/store/blob"
 	"github.com/gitopsd/gitopsd/cluster/store/seal"
-	"github.com/gitopsd/gitopsd/reconcile/gc"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes/gc"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 

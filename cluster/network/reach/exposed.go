@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/network"
-	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/service/converge"
 )
 
 // exposureGrace is how long other nodes can still reach a task's port after its published port or route has left it.

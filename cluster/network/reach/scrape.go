@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/cluster/network"
-	"github.com/gitopsd/gitopsd/reconcile/endpoints"
+	"github.com/gitopsd/gitopsd/reconcile/network/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
-	"github.com/gitopsd/gitopsd/reconcile/endpoints"
+	"github.com/gitopsd/gitopsd/reconcile/network/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/gitopsd/gitopsd/reconcile/builds"
+	"github.com/gitopsd/gitopsd/reconcile/release/builds"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
+	"github.com/gitopsd/gitopsd/reconcile/placement/team"
 	"github.com/gitopsd/gitopsd/reconcile/state"
-	"github.com/gitopsd/gitopsd/reconcile/team"
 )
 
 func TestMisspelledSourceIsReported(t *testing.T) {

@@ -28,7 +28,7 @@ import (
 	units "github.com/docker/go-units"
 
 	"github.com/gitopsd/gitopsd/cluster/runtime"
-	"github.com/gitopsd/gitopsd/reconcile/team"
+	"github.com/gitopsd/gitopsd/reconcile/placement/team"
 )
 
 // credentials looks up registry logins in files of Docker's config.json format. It runs the credential helpers that

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/gitopsd/gitopsd/cluster/runtime"
-	"github.com/gitopsd/gitopsd/reconcile/team"
+	"github.com/gitopsd/gitopsd/reconcile/placement/team"
 )
 
 // servePrivateRegistry serves hostile/image:1. The password of a login is the status that it gets.

@@ -32,7 +32,7 @@ var withoutRows = slices.Concat(
 
 // isProblemOfFile reports whether a reader or a check of files gives an ID. Those of other packages have no dot.
 func isProblemOfFile(id, where string) bool {
-	return strings.HasPrefix(where, "sync/") || strings.HasPrefix(where, "reconcile/team/") || !strings.Contains(id, ".")
+	return strings.HasPrefix(where, "sync/") || strings.HasPrefix(where, "reconcile/placement/team/") || !strings.Contains(id, ".")
 }
 
 func TestEachReasonHasARow(t *testing.T) {

@@ -3,9 +3,9 @@ package verdict
 import (
 	"slices"
 
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
-	"github.com/gitopsd/gitopsd/reconcile/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/decide"
+	"github.com/gitopsd/gitopsd/reconcile/release/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
 )
@@ -57,7 +57,7 @@ func Verdicts(v *state.View, stacks []status.StackStatus, concerns []Concern) []
 	for _, c := range concerns {
 		byStack[c.Stack] = append(byStack[c.Stack], c)
 	}
-	awaitsSites := reconcile.AwaitsSites(v)
+	awaitsSites := decide.AwaitsSites(v)
 	all := make([]Verdict, len(stacks))
 	for i := range stacks {
 		all[i] = decide(CurrentProgress(v, &stacks[i]), &stacks[i], byStack[stacks[i].Name])

@@ -9,7 +9,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/runtime"
-	"github.com/gitopsd/gitopsd/reconcile/team"
+	"github.com/gitopsd/gitopsd/reconcile/placement/team"
 )
 
 const pullTimeout = time.Hour

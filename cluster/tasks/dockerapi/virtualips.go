@@ -7,8 +7,8 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/keeper/names"
 	"github.com/gitopsd/gitopsd/cluster/network/reach"
-	"github.com/gitopsd/gitopsd/reconcile/discovery"
-	"github.com/gitopsd/gitopsd/reconcile/endpoints"
+	"github.com/gitopsd/gitopsd/reconcile/network/endpoints"
+	"github.com/gitopsd/gitopsd/reconcile/sites/discovery"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )

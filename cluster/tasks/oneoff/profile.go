@@ -11,10 +11,10 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
 	"github.com/gitopsd/gitopsd/cluster/deploy/filediff"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/accept"
-	"github.com/gitopsd/gitopsd/reconcile/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/decide"
 	"github.com/gitopsd/gitopsd/reconcile/operate"
+	"github.com/gitopsd/gitopsd/reconcile/release/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -46,7 +46,7 @@ func (c commands) beginDisabledService(ctx context.Context, s *state.Stack, r fe
 		if v, err = control.ViewWith(v, stored); err != nil {
 			return api.Result{}, err
 		}
-		return c.createOneOff(ctx, v, r, stored, reconcile.OneOffVersion{
+		return c.createOneOff(ctx, v, r, stored, decide.OneOffVersion{
 			Applied: state.Applied{Revision: rendered.Revision, Release: release}, Spec: manifest.Hash(&spec.Services[0]),
 			Digest: cmp.Or(rendered.Digest, DigestInUse(v, r.Stack, spec.Services[0].Main())),
 		})

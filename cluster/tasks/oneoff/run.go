@@ -11,9 +11,9 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/cluster/data/disklook"
-	"github.com/gitopsd/gitopsd/reconcile"
-	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/decide"
 	"github.com/gitopsd/gitopsd/reconcile/operate"
+	"github.com/gitopsd/gitopsd/reconcile/service/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 	"github.com/gitopsd/gitopsd/sync/plain/ctxtime"
@@ -76,7 +76,7 @@ func (c commands) operateWithFindings(
 			}
 			return do(ctx, v, r)
 		})
-		missing, isMissing := errors.AsType[*reconcile.LookError](err)
+		missing, isMissing := errors.AsType[*decide.LookError](err)
 		if !isMissing {
 			break
 		}
@@ -87,15 +87,15 @@ func (c commands) operateWithFindings(
 
 // createOneOff commits a one-off task together with stored, the changes that v has and the log lacks.
 func (c commands) createOneOff(
-	ctx context.Context, v *state.View, r feature.Request, stored state.Item, version reconcile.OneOffVersion,
+	ctx context.Context, v *state.View, r feature.Request, stored state.Item, version decide.OneOffVersion,
 ) (api.Result, error) {
-	item, err := reconcile.BeginOneOffAt(v, r.Stack, r.Service, r.OriginalID(), version, r.Leader.Now())
-	if _, needsLook := errors.AsType[*reconcile.LookError](err); needsLook {
+	item, err := decide.BeginOneOffAt(v, r.Stack, r.Service, r.OriginalID(), version, r.Leader.Now())
+	if _, needsLook := errors.AsType[*decide.LookError](err); needsLook {
 		return api.Result{}, err
 	} else if err != nil {
 		return api.Result{}, api.Conflictf("%v", err)
 	}
-	r.Task = reconcile.OneOffID(r.Stack, r.OriginalID())
+	r.Task = decide.OneOffID(r.Stack, r.OriginalID())
 	message := "created for a command of " + state.ServiceKey(r.Stack, r.Service)
 	res, err := r.CommitItems(ctx, version.Revision, message, slices.Concat(stored, item))
 	res.MissingDependencies = strings.Join(MissingDependencies(v, r.Stack, v.ServiceSpec(version.Spec)), ", ")

@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/reconcile"
-	"github.com/gitopsd/gitopsd/reconcile/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/decide"
+	"github.com/gitopsd/gitopsd/reconcile/release/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -17,7 +17,7 @@ import (
 //
 // latest is the stack in the source's newest commit, or nil if that is unknown. The result is empty for a service that
 // no release has.
-func Choose(v *state.View, s *state.Stack, latest *manifest.Stack, op api.Operation) (reconcile.OneOffVersion, error) {
+func Choose(v *state.View, s *state.Stack, latest *manifest.Stack, op api.Operation) (decide.OneOffVersion, error) {
 	running := runningVersion(v, s, op.Service)
 	git := versionIn(v, state.Applied{Revision: s.Wanted.Revision, Release: s.Wanted.Release}, op.Service)
 	key := state.ServiceKey(s.Name, op.Service)
@@ -88,13 +88,13 @@ func keepsImage(running *manifest.Service, latest *manifest.Stack) bool {
 	return next == nil || isSameImage(next.Main(), running.Main())
 }
 
-func versionIn(v *state.View, at state.Applied, service string) reconcile.OneOffVersion {
+func versionIn(v *state.View, at state.Applied, service string) decide.OneOffVersion {
 	release, _ := v.Releases.Get(at.Release)
-	return reconcile.OneOffVersion{Applied: at, Spec: release.Value.Services[service]}
+	return decide.OneOffVersion{Applied: at, Spec: release.Value.Services[service]}
 }
 
 // runningVersion returns the version of a service's oldest running task, or else the one that it would start with.
-func runningVersion(v *state.View, s *state.Stack, service string) reconcile.OneOffVersion {
+func runningVersion(v *state.View, s *state.Stack, service string) decide.OneOffVersion {
 	key := state.ServiceKey(s.Name, service)
 	var oldest state.Task
 	for id, e := range v.TasksOf(key) {
@@ -124,7 +124,7 @@ func runningVersion(v *state.View, s *state.Stack, service string) reconcile.One
 func DigestInUse(v *state.View, stack string, c *manifest.Container) string {
 	for _, e := range v.Services.Below(stack + "/") {
 		spec := v.FindSpec(e.Value.Target)
-		digest := reconcile.OneOffVersion{Spec: e.Value.Target}.DigestIn(v, stack)
+		digest := decide.OneOffVersion{Spec: e.Value.Target}.DigestIn(v, stack)
 		if digest != "" && isSameImage(spec.Main(), c) {
 			return digest
 		}

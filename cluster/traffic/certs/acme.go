@@ -17,7 +17,7 @@ import (
 	"github.com/mholt/acmez/v3/acme"
 
 	"github.com/gitopsd/gitopsd/cluster/internal/outbound"
-	"github.com/gitopsd/gitopsd/reconcile/routes"
+	"github.com/gitopsd/gitopsd/reconcile/network/routes"
 	"github.com/gitopsd/gitopsd/sync/plain/retryafter"
 )
 

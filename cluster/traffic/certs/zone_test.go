@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gitopsd/gitopsd/reconcile/routes"
+	"github.com/gitopsd/gitopsd/reconcile/network/routes"
 )
 
 func TestCloudflareZone(t *testing.T) {

@@ -17,12 +17,12 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/store/seal"
 	"github.com/gitopsd/gitopsd/cluster/traffic/certs"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
-	"github.com/gitopsd/gitopsd/reconcile/endpoints"
-	"github.com/gitopsd/gitopsd/reconcile/gc"
+	"github.com/gitopsd/gitopsd/reconcile/network/endpoints"
+	"github.com/gitopsd/gitopsd/reconcile/network/routes"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
-	"github.com/gitopsd/gitopsd/reconcile/rollout"
-	"github.com/gitopsd/gitopsd/reconcile/routes"
+	"github.com/gitopsd/gitopsd/reconcile/service/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes/gc"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 

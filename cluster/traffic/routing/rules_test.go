@@ -7,8 +7,8 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/traffic/certs"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
-	"github.com/gitopsd/gitopsd/reconcile/endpoints"
-	"github.com/gitopsd/gitopsd/reconcile/routes"
+	"github.com/gitopsd/gitopsd/reconcile/network/endpoints"
+	"github.com/gitopsd/gitopsd/reconcile/network/routes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )

@@ -8,8 +8,8 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
-	"github.com/gitopsd/gitopsd/reconcile/endpoints"
-	"github.com/gitopsd/gitopsd/reconcile/routes"
+	"github.com/gitopsd/gitopsd/reconcile/network/endpoints"
+	"github.com/gitopsd/gitopsd/reconcile/network/routes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )

@@ -9,10 +9,10 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/cluster/network/ingress"
-	"github.com/gitopsd/gitopsd/reconcile/endpoints"
+	"github.com/gitopsd/gitopsd/reconcile/network/endpoints"
+	"github.com/gitopsd/gitopsd/reconcile/network/routes"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
-	"github.com/gitopsd/gitopsd/reconcile/routes"
-	"github.com/gitopsd/gitopsd/reconcile/scaling"
+	"github.com/gitopsd/gitopsd/reconcile/service/scaling"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )

@@ -6,8 +6,8 @@ import (
 	"fmt"
 
 	"github.com/gitopsd/gitopsd/cluster/runtime"
-	"github.com/gitopsd/gitopsd/reconcile/builds"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
+	"github.com/gitopsd/gitopsd/reconcile/release/builds"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 

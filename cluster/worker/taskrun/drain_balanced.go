@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/network/reach"
-	"github.com/gitopsd/gitopsd/reconcile/endpoints"
+	"github.com/gitopsd/gitopsd/reconcile/network/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 

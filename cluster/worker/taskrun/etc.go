@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/runtime"
-	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/service/converge"
 )
 
 // writeEtcFiles writes a container's hostname, hosts and resolv.conf, and returns their mounts. As in Docker, they are

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/runtime"
-	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/service/converge"
 )
 
 // The labels of this node's containers. They record what the node created, and on what authority.

@@ -10,8 +10,8 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api/report"
 	"github.com/gitopsd/gitopsd/fixtures/kit/scenario"
 	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/accept"
+	"github.com/gitopsd/gitopsd/reconcile/decide"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/internal/settings"
@@ -43,7 +43,7 @@ func planChange(t *testing.T, format int, before, after *settings.File) (text, c
 		t.Fatalf("the same revision is stored again: %+v", again)
 	}
 	in := intake("c2", after)
-	plan, err := reconcile.Forecast(log.View(), in, now)
+	plan, err := decide.Forecast(log.View(), in, now)
 	if err != nil {
 		t.Fatal(err)
 	}

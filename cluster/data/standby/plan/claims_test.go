@@ -6,7 +6,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/data/workflow"
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/decide"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -75,7 +75,7 @@ var beginnings = map[string]func(w *world) bool{
 	"choose": func(w *world) bool {
 		other := state.Volume{Name: "pg", Kind: manifest.MountVolume, Stack: "shop", Node: "n3"}
 		w.put(state.Set("n3", state.Node{Name: "n3"}), state.Set(workflow.Key(other), other))
-		_, _, err := reconcile.ChooseVolume(w.View(), workflow.Key(other), w.now)
+		_, _, err := decide.ChooseVolume(w.View(), workflow.Key(other), w.now)
 		return err == nil
 	},
 }

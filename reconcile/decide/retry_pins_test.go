@@ -1,0 +1,33 @@
+package decide_test
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
+	"github.com/gitopsd/gitopsd/reconcile/operate"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+func TestRetryLeavesOutACompanionThatAUserPinned(t *testing.T) {
+	w, run := idleSite(t)
+	run("commit c2", siteStacks(map[string]string{"api": "on-80:2 env.ANSWER=500", "shop": "on-80:2"}))
+	w.expectFailures(2*time.Minute, "api RolledBack, shop RolledBack")
+	retriesShop := func() bool {
+		r, err := operate.Retry(w.view(), operate.RetryRequest{Stack: "api"}, w.now)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return slices.Contains(r.Companions, "shop")
+	}
+	if !retriesShop() {
+		t.Fatal("shop is no companion")
+	}
+	shop, _ := w.view().Stacks.Get("shop")
+	shop.Value.Pinned = &state.Reason{ID: catalog.StackPinned}
+	w.put(state.Put("shop", shop.Version, shop.Value))
+	if retriesShop() {
+		t.Error("the retry would unpin shop")
+	}
+}
