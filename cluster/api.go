@@ -9,10 +9,13 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/deploy/deployops"
 	"github.com/gitopsd/gitopsd/cluster/deploy/diff"
 	"github.com/gitopsd/gitopsd/cluster/deploy/measure"
+	"github.com/gitopsd/gitopsd/cluster/member/memberops"
 	"github.com/gitopsd/gitopsd/cluster/member/membership"
 	"github.com/gitopsd/gitopsd/cluster/observe/logs"
 	"github.com/gitopsd/gitopsd/cluster/secrets/values"
 	"github.com/gitopsd/gitopsd/cluster/tasks/taskops"
+	"github.com/gitopsd/gitopsd/reconcile/decide"
+	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
 // The API and the features find these by type assertions.
@@ -53,6 +56,14 @@ func (n *Node) API() api.Config {
 		cfg.Routes = append(cfg.Routes, f.Routes...)
 	}
 	return cfg
+}
+
+// DrainImpact describes what draining a node stops. See [api.Forecaster].
+func (*Node) DrainImpact(v *state.View, node string) []string { return memberops.DrainImpact(v, node) }
+
+// CrowdedServices returns the notes about replicas that share a node. See [api.Forecaster].
+func (*Node) CrowdedServices(v *state.View, stack string) []state.Reason {
+	return decide.CrowdedServices(v, stack)
 }
 
 // ServeBy sets the function that serves the API on the cluster port, normally [api.Server.Serve].

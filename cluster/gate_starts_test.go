@@ -9,7 +9,6 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/fixtures/kit/scenario"
-	"github.com/gitopsd/gitopsd/reconcile/decide"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
 )
@@ -356,7 +355,7 @@ func TestRunStartsTheJudgedDigest(t *testing.T) {
 		if _, err := r.Operate(t.Context(), api.Operation{Kind: api.OpRun, ID: service, Stack: "shop", Service: service}); err != nil {
 			t.Fatal(err)
 		}
-		task, _ := r.View().Tasks.Get(decide.OneOffID("shop", service))
+		task, _ := r.View().Tasks.Get(state.OneOffID("shop", service))
 		if got := task.Value.Images[service]; got != "sha256:a" {
 			t.Errorf("%s: got the digest %q, want sha256:a", service, got)
 		}

@@ -9,7 +9,6 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/status/verdict"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
-	"github.com/gitopsd/gitopsd/reconcile/decide"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
 )
@@ -114,8 +113,8 @@ func (r Reader) addConcerns(v *state.View, st *Status, isOneStack bool) {
 	st.NoQuorum, st.Conditions = q.lost, clusterConditions(v, r.backend, q, r.caller)
 	others := slices.DeleteFunc(sourcesOf(v), func(s SourceStatus) bool { return r.caller.ownsSource(s.Name) })
 	notices := r.caller.selectActions(noticesOf(v, r.backend))
-	if isOneStack && len(st.Stacks) == 1 {
-		for _, why := range decide.CrowdedServices(v, st.Stacks[0].Name) {
+	if forecaster, ok := r.backend.(Forecaster); ok && isOneStack && len(st.Stacks) == 1 {
+		for _, why := range forecaster.CrowdedServices(v, st.Stacks[0].Name) {
 			notices = append(notices, Notice{Stack: st.Stacks[0].Name, Service: why.Cause.Service, Reason: why, Severity: SeverityInfo})
 		}
 	}

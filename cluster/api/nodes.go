@@ -10,8 +10,6 @@ import (
 	"sync"
 
 	"github.com/gitopsd/gitopsd/cluster/internal/clip"
-	"github.com/gitopsd/gitopsd/reconcile/decide"
-	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -222,9 +220,6 @@ func CheckLabels(labels map[string]string) error {
 	return nil
 }
 
-// maxDrainMessage keeps the event of a drain well within one Raft entry, in bytes.
-const maxDrainMessage = 32 << 10
-
 // ChangeNode returns the node after an operation and the event message, or an error if the operation is not allowed.
 func ChangeNode(v *state.View, op Operation) (id string, next state.Node, message string, err error) {
 	if id, err = FindNode(v, op.Node); err != nil {
@@ -264,10 +259,5 @@ func ChangeNode(v *state.View, op Operation) (id string, next state.Node, messag
 	if op.Reason != "" {
 		subject += " (reason: " + op.Reason + ")"
 	}
-	message = fmt.Sprintf(message, subject)
-	if op.Kind == OpNodeDrain {
-		impact := decide.DrainImpact(v, id, plan.Now{Log: v.At, Wall: WallTime(v, v.At)})
-		message = clip.Marked(strings.Join(append([]string{message}, impact...), " "), maxDrainMessage)
-	}
-	return id, next, message, nil
+	return id, next, fmt.Sprintf(message, subject), nil
 }

@@ -136,7 +136,7 @@ func requireService(op Operation) error {
 
 func requireTask(op Operation) error {
 	isOfService := state.IsTaskOf(op.Task, state.ServiceKey(op.Stack, op.Service))
-	isOneOff := state.IsTaskID(op.Task) && strings.HasPrefix(op.Task, op.Stack+"/run-") // see reconcile.OneOffID
+	isOneOff := state.IsTaskID(op.Task) && strings.HasPrefix(op.Task, op.Stack+"/run-") // see state.OneOffID
 	return op.require(op.Stack != "" && (isOfService || isOneOff), "a task of its stack and service")
 }
 

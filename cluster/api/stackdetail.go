@@ -8,7 +8,6 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/status/verdict"
 	"github.com/gitopsd/gitopsd/reconcile/accept/forecast"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
-	"github.com/gitopsd/gitopsd/reconcile/decide"
 	"github.com/gitopsd/gitopsd/reconcile/operate"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/service/rollout"
@@ -226,6 +225,14 @@ type RollbackQuery struct {
 	Revision string `json:"revision"` // a commit or its prefix; empty selects the last deployed one
 }
 
+// Forecaster is implemented by a Backend that can ask the scheduler what it would do.
+type Forecaster interface {
+	// DrainImpact describes the services that draining a node stops, and the ports that the node stops serving.
+	DrainImpact(v *state.View, node string) []string
+	// CrowdedServices returns a note for each service of a stack whose replicas share a node needlessly.
+	CrowdedServices(v *state.View, stack string) []state.Reason
+}
+
 // DrainQuery selects a node by name or ID.
 type DrainQuery struct {
 	Node string `json:"node"`
@@ -237,5 +244,9 @@ func planDrain(_ context.Context, r Reader, q DrainQuery) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	return append([]string{}, decide.DrainImpact(v, id, plan.Now{Log: v.At, Wall: WallTime(v, v.At)})...), nil
+	impact := []string{}
+	if forecaster, ok := r.backend.(Forecaster); ok {
+		impact = append(impact, forecaster.DrainImpact(v, id)...)
+	}
+	return impact, nil
 }

@@ -42,7 +42,7 @@ const (
 	OpRetry           OperationKind = "retry"             // Stack, Service (empty = all): try again whatever has failed
 	OpJobRun          OperationKind = "job.run"           // Stack, Service, Reason: a job runs now. The tasks of the run have the operation's ID as their Request
 	OpExec            OperationKind = "exec"              // Stack, Service, Task: a person runs a command in it. It is only told, by the daemon that the person asks
-	OpRun             OperationKind = "run"               // Stack, Service: create the one-off task that reconcile.OneOffID names, for an ExecRequest with Run
+	OpRun             OperationKind = "run"               // Stack, Service: create the one-off task that state.OneOffID names, for an ExecRequest with Run
 	OpRunEnd          OperationKind = "run.end"           // Stack, Task: remove that task
 	OpSourceAdd       OperationKind = "source.add"        // SourceSpec; a source of that name is replaced
 	OpSourceRemove    OperationKind = "source.remove"     // Source: its stacks are pruned

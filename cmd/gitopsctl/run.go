@@ -14,7 +14,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/api/report"
-	"github.com/gitopsd/gitopsd/reconcile/decide"
+	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
 // runEndLimit is how long run waits for the removal of its task, also after Ctrl-C.
@@ -76,7 +76,7 @@ func (c *cli) runOneOff(ctx context.Context, o runOptions) (int, error) {
 	if missing := res.MissingDependencies; missing != "" && !o.noDeps {
 		c.note("warning: these dependencies are not running, and run does not start them: %s", missing)
 	}
-	o.req.Task = decide.OneOffID(stack, begin.ID)
+	o.req.Task = state.OneOffID(stack, begin.ID)
 	limited, cancel := c.limit(ctx, readLimit)
 	defer cancel()
 	if err := c.waitFor(limited, res.Index, func() (bool, error) { return true, nil }); err != nil { // this node may lag
@@ -107,7 +107,7 @@ func (c *cli) askVersion(ctx context.Context, err error) string {
 	return strings.TrimSpace(answer)
 }
 
-// oneOffName matches the IDs of decide.OneOffID without their stack.
+// oneOffName matches the IDs of state.OneOffID without their stack.
 var oneOffName = regexp.MustCompile(`^run-[0-9a-f]{8}\.1\.1$`)
 
 // stopOneOff stops a one-off task, and waits until it is removed.

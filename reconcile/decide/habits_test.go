@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/accept"
-	"github.com/gitopsd/gitopsd/reconcile/decide"
 	"github.com/gitopsd/gitopsd/reconcile/network/endpoints"
+	"github.com/gitopsd/gitopsd/reconcile/operate"
 	"github.com/gitopsd/gitopsd/reconcile/service/converge"
 	"github.com/gitopsd/gitopsd/reconcile/sites"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -140,7 +140,7 @@ func TestPortThatClosesBetweenDeploymentsIsAWarning(t *testing.T) {
 	a.want("Deployed ready published port.unused")
 	a.deploy("c4", "on-80:3"+ports, time.Minute)
 	a.want("Deployed ready published port.unused")
-	changes, _ := decide.AcceptAnswers(a.view(), "app")
+	changes, _ := operate.AcceptAnswers(a.view(), "app")
 	a.put(changes...)
 	a.deploy("c5", "on-80:4"+ports, time.Minute)
 	a.want("Deployed ready published")
@@ -206,7 +206,7 @@ func TestAdviceKeepsARolledBackVersion(t *testing.T) {
 				t.Errorf("%s%s: the advice is %q, want %q", c.version, order, why.Cause.Keep, c.advice)
 			}
 			if c.next == "" {
-				changes, _ := decide.AcceptAnswers(a.view(), "app")
+				changes, _ := operate.AcceptAnswers(a.view(), "app")
 				a.put(changes...)
 				a.do("retry app/web", "")
 			} else {

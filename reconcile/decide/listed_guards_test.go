@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/decide"
+	"github.com/gitopsd/gitopsd/reconcile/operate"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -230,7 +231,7 @@ func TestListingThatHidesASiteFromItsProxyIsUndone(t *testing.T) {
 				t.Errorf("the cause is not named:\n%s", status)
 			}
 
-			changes, _ := decide.AcceptAnswers(m.view(), "app")
+			changes, _ := operate.AcceptAnswers(m.view(), "app")
 			m.put(changes...)
 			m.do("retry "+stack, "")
 			m.do("again", "")

@@ -23,11 +23,6 @@ import (
 // oneOffGen is above the generation of any other task.
 const oneOffGen = 1<<31 - 1
 
-// OneOffID returns the ID of the task that a request creates.
-func OneOffID(stack, request string) string {
-	return state.TaskID(stack, "run-"+manifest.Hash(request)[:8], 1, 1)
-}
-
 // OneOffVersion is the version of a service that a one-off task runs.
 type OneOffVersion struct {
 	state.Applied
@@ -69,7 +64,7 @@ func BeginOneOffAt(v *state.View, stack, service, request string, version OneOff
 		spec.Main().PostStart = target.Main().PostStart
 	}
 	t := state.Task{
-		ID: OneOffID(stack, request), Stack: stack, Service: service, Spec: manifest.Hash(spec),
+		ID: state.OneOffID(stack, request), Stack: stack, Service: service, Spec: manifest.Hash(spec),
 		Revision: version.Revision, Release: version.Release, Desired: state.DesiredRun, Made: now.Log,
 		Why: plan.Reasonf(catalog.TaskOneOff, "runs a command for %s", key),
 		// As the newest task, whose spec shares data, it never delays a task of the service. No revision supersedes a

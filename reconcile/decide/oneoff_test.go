@@ -9,6 +9,7 @@ import (
 	"github.com/gitopsd/gitopsd/fixtures/kit/scenario"
 	"github.com/gitopsd/gitopsd/reconcile/decide"
 	"github.com/gitopsd/gitopsd/reconcile/operate"
+	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -16,7 +17,7 @@ import (
 func (w *world) oneOff(d *datadriven.TestData) {
 	stack, service, _ := strings.Cut(d.CmdArgs[0].Key, "/")
 	request := d.CmdArgs[1].Key
-	id := decide.OneOffID(stack, request)
+	id := state.OneOffID(stack, request)
 	switch command, hasCommand := d.Arg("command"); {
 	case hasCommand:
 		task, _ := w.view().Tasks.Get(id)

@@ -7,38 +7,19 @@ import (
 	"strings"
 	"time"
 
-	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/accept/probation"
-	"github.com/gitopsd/gitopsd/reconcile/accept/ties"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
-	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/release/change"
 	"github.com/gitopsd/gitopsd/reconcile/release/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/release/images"
 	"github.com/gitopsd/gitopsd/reconcile/sites"
 	"github.com/gitopsd/gitopsd/reconcile/sites/answers"
-	"github.com/gitopsd/gitopsd/reconcile/sites/discovery"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/volumes/migration"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // This file lets the answers of sites decide about new tasks and deployments.
-
-// AwaitsSites returns a test of whether a stack's sites have yet to answer after a change of their tasks or proxies.
-func AwaitsSites(v *state.View) func(stack string) bool { return (&sites.Groups{View: v}).AwaitsAnswer }
-
-// AcceptAnswers returns the changes that make the failing answers of a stack's sites count as working, and those sites.
-func AcceptAnswers(v *state.View, stack string) (state.Item, []state.Site) {
-	item, accepted := sites.Accept(v, stack, ties.UndoneFor(v, stack))
-	services, ports := answers.AcceptClosedPorts(v, stack)
-	return append(item, services...), append(accepted, ports...)
-}
-
-// UncheckedServices returns the services that a plan starts or replaces, and whose answers nothing checks.
-func UncheckedServices(in accept.Intake, p plan.Plan) []string {
-	return discovery.Unchecked(in.Bundle, in.MountedFiles, p.Steps)
-}
 
 // awaitsBaseline reports whether a deployment must change nothing yet, because its sites are being requested.
 func (s *stackRun) awaitsBaseline() bool {

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gitopsd/gitopsd/reconcile/decide"
+	"github.com/gitopsd/gitopsd/reconcile/operate"
 	"github.com/gitopsd/gitopsd/reconcile/sites"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
@@ -158,7 +158,7 @@ func TestCertificateWarningUndoesNothingAndCanBeAccepted(t *testing.T) {
 	p.certificate.MatchesHost = false
 	p.push(stackEdits{"edge": proxyOn("n1", "env.CALLS=app/web env.NEW=1")}, time.Second)
 	p.expect(10*time.Second, "mismatched")
-	changes, _ := decide.AcceptAnswers(p.view(), "edge")
+	changes, _ := operate.AcceptAnswers(p.view(), "edge")
 	p.put(changes...)
 	p.expect(11*time.Minute, "")
 

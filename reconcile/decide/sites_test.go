@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gitopsd/gitopsd/reconcile/decide"
 	"github.com/gitopsd/gitopsd/reconcile/network/endpoints"
+	"github.com/gitopsd/gitopsd/reconcile/operate"
 	"github.com/gitopsd/gitopsd/reconcile/sites"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
@@ -187,7 +187,7 @@ func TestNewTaskGetsNoTrafficUntilItAnswers(t *testing.T) {
 	if got := w.failures(); got != "blog RolledBack" {
 		t.Fatalf("got %q", got)
 	}
-	changes, _ := decide.AcceptAnswers(w.view(), "blog")
+	changes, _ := operate.AcceptAnswers(w.view(), "blog")
 	w.put(changes...)
 	run("retry blog/web", "")
 	if w.settleFor(time.Minute, false); w.failures() != "" {

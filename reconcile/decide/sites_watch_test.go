@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gitopsd/gitopsd/reconcile/decide"
+	"github.com/gitopsd/gitopsd/reconcile/operate"
 	"github.com/gitopsd/gitopsd/reconcile/sites"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
@@ -285,7 +285,7 @@ func TestCertificateBecomesAnError(t *testing.T) {
 	if p.expect(time.Minute, "expired"); !isError() {
 		t.Error("it has expired")
 	}
-	changes, _ := decide.AcceptAnswers(p.view(), "app")
+	changes, _ := operate.AcceptAnswers(p.view(), "app")
 	p.put(changes...)
 	if p.expect(11*time.Minute, ""); isError() {
 		t.Error("it was accepted")

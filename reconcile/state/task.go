@@ -218,3 +218,8 @@ type Drift struct {
 	Have string    `json:"have,omitempty"`
 	Time time.Time `json:"time,omitzero"` // when it was first seen, log time
 }
+
+// OneOffID returns the ID of the task that a request creates.
+func OneOffID(stack, request string) string {
+	return TaskID(stack, "run-"+manifest.Hash(request)[:8], 1, 1)
+}

@@ -17,6 +17,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/operate"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/release/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/sites/discovery"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/reconcile/volumes"
@@ -149,7 +150,7 @@ func (rv *Reviewer) preview(ctx context.Context, loaded *Loaded) (api.Preview, e
 	rv.addImageWarnings(ctx, v, in, plan.Steps)
 	rv.addImageChanges(ctx, v, b, plan.Steps)
 	out := api.PreviewOf(v, b, plan.Steps)
-	out.Unchecked = decide.UncheckedServices(input, plan)
+	out.Unchecked = discovery.Unchecked(input.Bundle, input.MountedFiles, plan.Steps)
 	if rv.cfg.UndoNotes != nil {
 		out.Checkpoints = rv.cfg.UndoNotes(ctx, b, plan.Steps)
 	}

@@ -17,7 +17,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control/peer"
 	"github.com/gitopsd/gitopsd/cluster/deploy/filediff"
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
-	"github.com/gitopsd/gitopsd/reconcile/decide"
+	"github.com/gitopsd/gitopsd/reconcile/operate"
 	"github.com/gitopsd/gitopsd/reconcile/sites"
 	"github.com/gitopsd/gitopsd/reconcile/sites/answers"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -180,7 +180,7 @@ func (s *service) check(ctx context.Context, r feature.Request, options api.Site
 }
 
 func accept(ctx context.Context, r feature.Request) (api.Result, error) {
-	changes, accepted := decide.AcceptAnswers(r.Leader.View(), r.Stack)
+	changes, accepted := operate.AcceptAnswers(r.Leader.View(), r.Stack)
 	pages, clauses := answers.AcceptPages(r.Leader.View(), r.Stack)
 	if len(accepted)+len(clauses) == 0 {
 		return api.Result{}, api.Conflictf("no site of %s has an answer to accept; to ignore the errors of clients, "+

@@ -3,15 +3,27 @@ package memberops
 import (
 	"context"
 	"slices"
+	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
+	"github.com/gitopsd/gitopsd/cluster/internal/clip"
 	"github.com/gitopsd/gitopsd/cluster/member/recovery"
 	"github.com/gitopsd/gitopsd/cluster/store"
+	"github.com/gitopsd/gitopsd/reconcile/decide"
 	"github.com/gitopsd/gitopsd/reconcile/operate"
 	"github.com/gitopsd/gitopsd/reconcile/placement/nodes"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
+
+// maxDrainMessage keeps the event of a drain well within one Raft entry, in bytes.
+const maxDrainMessage = 32 << 10
+
+// DrainImpact describes the services that draining a node stops, and the ports that the node stops serving.
+func DrainImpact(v *state.View, node string) []string {
+	return decide.DrainImpact(v, node, plan.Now{Log: v.At, Wall: api.WallTime(v, v.At)})
+}
 
 // updateNode changes the availability or labels of a node.
 func (c commands) updateNode(ctx context.Context, r feature.Request) (api.Result, error) {
@@ -19,6 +31,9 @@ func (c commands) updateNode(ctx context.Context, r feature.Request) (api.Result
 	id, next, message, err := api.ChangeNode(v, r.Operation)
 	if err != nil {
 		return api.Result{}, err
+	}
+	if r.Kind == api.OpNodeDrain {
+		message = clip.Marked(strings.Join(append([]string{message}, DrainImpact(v, id)...), " "), maxDrainMessage)
 	}
 	change := feature.NodeChange{Operation: r.Operation, ID: id, Next: next, Message: message}
 	for _, f := range c.Features() {

@@ -4,8 +4,8 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
-	"github.com/gitopsd/gitopsd/reconcile/decide"
 	"github.com/gitopsd/gitopsd/reconcile/release/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/sites"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
 )
@@ -57,11 +57,11 @@ func Verdicts(v *state.View, stacks []status.StackStatus, concerns []Concern) []
 	for _, c := range concerns {
 		byStack[c.Stack] = append(byStack[c.Stack], c)
 	}
-	awaitsSites := decide.AwaitsSites(v)
+	groups := sites.Groups{View: v}
 	all := make([]Verdict, len(stacks))
 	for i := range stacks {
 		all[i] = decide(CurrentProgress(v, &stacks[i]), &stacks[i], byStack[stacks[i].Name])
-		all[i].IsConfirming = all[i].IsConfirming || len(stacks[i].Sites) > 0 && awaitsSites(stacks[i].Name)
+		all[i].IsConfirming = all[i].IsConfirming || len(stacks[i].Sites) > 0 && groups.AwaitsAnswer(stacks[i].Name)
 		all[i].IsConfirming = all[i].IsConfirming || isResuming(v, &stacks[i])
 	}
 	return all

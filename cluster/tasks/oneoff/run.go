@@ -95,7 +95,7 @@ func (c commands) createOneOff(
 	} else if err != nil {
 		return api.Result{}, api.Conflictf("%v", err)
 	}
-	r.Task = decide.OneOffID(r.Stack, r.OriginalID())
+	r.Task = state.OneOffID(r.Stack, r.OriginalID())
 	message := "created for a command of " + state.ServiceKey(r.Stack, r.Service)
 	res, err := r.CommitItems(ctx, version.Revision, message, slices.Concat(stored, item))
 	res.MissingDependencies = strings.Join(MissingDependencies(v, r.Stack, v.ServiceSpec(version.Spec)), ", ")
