@@ -13,7 +13,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
-	"github.com/gitopsd/gitopsd/cluster/control/vault"
+	"github.com/gitopsd/gitopsd/cluster/control/sealedvalues"
 	"github.com/gitopsd/gitopsd/cluster/member/membership"
 	"github.com/gitopsd/gitopsd/cluster/transport/gossip"
 	"github.com/gitopsd/gitopsd/cluster/transport/trust"
@@ -58,7 +58,7 @@ func TestNodesJoinAndForward(t *testing.T) {
 		return err == nil && len(list) == 3 && votes == 1
 	})
 	for name, e := range a.View().Secrets.All() {
-		if (e.Value.Keys[c.id()] != nil) != (name[0] != '.' || name == vault.GossipKeys) {
+		if (e.Value.Keys[c.id()] != nil) != (name[0] != '.' || name == sealedvalues.GossipKeys) {
 			t.Errorf("the secret %s is sealed to the worker, or not: %v", name, e.Value.Keys[c.id()] != nil)
 		}
 		if e.Value.Keys[b.id()] == nil {
@@ -198,7 +198,7 @@ func TestNodeIsRemoved(t *testing.T) {
 		if took := time.Since(began); took > 10*time.Second {
 			t.Errorf("it is cut off and has no key any more after %s", took)
 		}
-		if _, err := c.cfg.Key.Open(mustSecret(t, a.View(), vault.GossipKeys), c.id()); err == nil {
+		if _, err := c.cfg.Key.Open(mustSecret(t, a.View(), sealedvalues.GossipKeys), c.id()); err == nil {
 			t.Error("the removed node opens the new key of the gossip")
 		}
 		a.until("nothing is sealed to it", func(v *state.View) bool {

@@ -23,8 +23,8 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/cluster/control/peer"
+	"github.com/gitopsd/gitopsd/cluster/control/sealedvalues"
 	"github.com/gitopsd/gitopsd/cluster/control/transfer"
-	"github.com/gitopsd/gitopsd/cluster/control/vault"
 	"github.com/gitopsd/gitopsd/cluster/data/workflow"
 	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
 	"github.com/gitopsd/gitopsd/cluster/deploy/deployops"
@@ -87,7 +87,7 @@ type Node struct {
 	peers  peer.Set
 
 	member   *membership.Manager
-	secrets  *vault.Vault
+	secrets  *sealedvalues.Store
 	files    *transfer.Files
 	images   *transfer.Images
 	reviewer *admission.Reviewer
@@ -112,7 +112,7 @@ func New(cfg Config, w worker.Config) *Node {
 	}
 	n := &Node{cfg: cfg, log: cfg.Logger.With("node", cfg.ID), requests: make(chan func(*leader))}
 	s := nodeState{n}
-	n.secrets = vault.New(s, vault.Config{ID: cfg.ID, Key: cfg.Key, Logger: n.log})
+	n.secrets = sealedvalues.New(s, sealedvalues.Config{ID: cfg.ID, Key: cfg.Key, Logger: n.log})
 	n.member = membership.New(s, membership.Config{ID: cfg.ID, Record: cfg.Record, Version: cfg.Version,
 		Member: cfg.Member, Store: cfg.Store, Key: cfg.Key, Secrets: n.secrets, Consistent: n.Consistent,
 		RuntimeFault: func() error {

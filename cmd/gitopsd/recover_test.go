@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gitopsd/gitopsd/cluster/member/backup"
+	"github.com/gitopsd/gitopsd/cluster/member/statearchive"
 	"github.com/gitopsd/gitopsd/cluster/store"
 	"github.com/gitopsd/gitopsd/cluster/store/blob"
 	"github.com/gitopsd/gitopsd/cluster/store/seal"
@@ -184,12 +184,12 @@ func TestRestore(t *testing.T) {
 	}}); err != nil {
 		t.Fatal(err)
 	}
-	sealed, err := backup.SealTo(facts.View(), node, "n-a", person.Public())
+	sealed, err := statearchive.SealTo(facts.View(), node, "n-a", person.Public())
 	if err != nil {
 		t.Fatal(err)
 	}
 	var file bytes.Buffer
-	if err := backup.WriteFrom(&file, person.Public(), backup.Header{Made: time.Unix(2, 0), Cluster: "c-1", Node: "alpha"}, sealed, nil, nil); err != nil {
+	if err := statearchive.WriteFrom(&file, person.Public(), statearchive.Header{Made: time.Unix(2, 0), Cluster: "c-1", Node: "alpha"}, sealed, nil, nil); err != nil {
 		t.Fatal(err)
 	}
 	age := filepath.Join(files, "backup.age")

@@ -73,7 +73,7 @@
 //
 //   - reconcile: stalledByOutage reads an outage that was stored as a Stalled outcome, and rollbackReason a cause that
 //     only the outcome has.
-//   - cluster/api and cluster/control/vault: a secret without SetAt gets the time of its entry.
+//   - cluster/api and cluster/control/sealedvalues: a secret without SetAt gets the time of its entry.
 //   - cluster/worker: readStopPlan uses Compose's defaults for a task without a stop plan.
 //   - cluster/network: filterBridge also runs on existing bridges.
 //   - cmd/internal/sources: Tidy removes the old checkouts.

@@ -241,7 +241,7 @@ func (s *serviceRun) evict(task string, target *manifest.Service, room []evictio
 func (d *decision) markEvicted(gone evictionCandidate) {
 	if d.dry == nil {
 		d.board().Release(gone.Node, gone.Service, gone.Spec)
-		d.board().Hold(gone.Node, gone.Service, gone.Spec)
+		d.board().ReserveLeaving(gone.Node, gone.Service, gone.Spec)
 	}
 	for i := range d.candidates {
 		r := &d.candidates[i]

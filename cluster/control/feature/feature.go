@@ -12,7 +12,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/control/peer"
-	"github.com/gitopsd/gitopsd/cluster/control/vault"
+	"github.com/gitopsd/gitopsd/cluster/control/sealedvalues"
 	"github.com/gitopsd/gitopsd/cluster/store/blob"
 	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -27,7 +27,7 @@ type Host struct {
 	Live    api.Live
 	Planner api.Planner
 	Peers   peer.Set
-	Secrets *vault.Vault
+	Secrets *sealedvalues.Store
 	Blobs   *blob.Store
 	Worker  *worker.Worker
 	Logger  *slog.Logger

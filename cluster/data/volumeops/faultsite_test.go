@@ -23,7 +23,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/cluster/control/peer"
-	"github.com/gitopsd/gitopsd/cluster/control/vault"
+	"github.com/gitopsd/gitopsd/cluster/control/sealedvalues"
 	"github.com/gitopsd/gitopsd/cluster/data/workflow"
 	"github.com/gitopsd/gitopsd/cluster/disk/volume"
 	"github.com/gitopsd/gitopsd/cluster/network"
@@ -131,7 +131,7 @@ func (s *testSite) startAgent(id string) {
 	a := &testAgent{ctx: ctx, service: &service{cfg: Config{DataRoot: root}, queries: make(chan struct{}, 1), Host: feature.Host{
 		State: link, ID: id, Backend: pinningBackend{site: s}, Logger: slog.New(slog.DiscardHandler),
 		Peers:   peer.Set{Dialer: sourceDialer{}, Self: id},
-		Secrets: vault.New(link, vault.Config{ID: id, Key: s.key}),
+		Secrets: sealedvalues.New(link, sealedvalues.Config{ID: id, Key: s.key}),
 		Worker: worker.New(worker.Config{
 			Node: id, DataRoot: root, RunDir: root + "/run", Log: link, Runtime: fake, Images: fakeImages{},
 			Inspector: fakeCommands{site: s}, Leases: fakeFreezer{site: s},

@@ -11,7 +11,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/control/peer"
-	"github.com/gitopsd/gitopsd/cluster/control/vault"
+	"github.com/gitopsd/gitopsd/cluster/control/sealedvalues"
 	"github.com/gitopsd/gitopsd/cluster/data/restic"
 	"github.com/gitopsd/gitopsd/cluster/data/workflow"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -126,7 +126,7 @@ func (j *job) swapValues(ctx context.Context, index int, part workflow.Part) err
 	waiting, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	isDeployed := func(v *state.View) bool {
-		return v.Index >= res.Index && vault.HasDeployedMemory(v, j.op.Stack) && part.HasAppliedSpec(v, j.op.Stack)
+		return v.Index >= res.Index && sealedvalues.HasDeployedMemory(v, j.op.Stack) && part.HasAppliedSpec(v, j.op.Stack)
 	}
 	control.Until(waiting, j.State, func(v *state.View) bool { return isDeployed(v) || whyFrozen(v, j.op.Stack) != "" })
 	if v := j.View(); !isDeployed(v) {

@@ -8,7 +8,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
-	"github.com/gitopsd/gitopsd/cluster/control/vault"
+	"github.com/gitopsd/gitopsd/cluster/control/sealedvalues"
 	"github.com/gitopsd/gitopsd/cluster/data/workflow"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -42,7 +42,7 @@ func (s *service) stepValues(ctx context.Context, node string, step api.Generate
 	}
 	part := op.Parts[step.Part]
 	memory, err := s.Secrets.Memory(v, op.Stack)
-	if owner := vault.MemoryOwner(v, op.Stack); err != nil || owner != part.Source && owner != "" {
+	if owner := sealedvalues.MemoryOwner(v, op.Stack); err != nil || owner != part.Source && owner != "" {
 		return res, err
 	}
 	switch isRestore := op.Kind == workflow.Restore; {

@@ -20,8 +20,8 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/control/sealedvalues"
 	"github.com/gitopsd/gitopsd/cluster/control/transfer"
-	"github.com/gitopsd/gitopsd/cluster/control/vault"
 	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/cluster/store/blob"
 	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
@@ -43,7 +43,7 @@ type Config struct {
 	Sources    Sources
 	Blobs      *blob.Store
 	Files      *transfer.Files
-	Secrets    *vault.Vault
+	Secrets    *sealedvalues.Store
 	Images     runtime.Images
 	PeerImages runtime.Peers  // nil on a standalone node
 	Policy     *policy.Engine // applies while there is no policy source

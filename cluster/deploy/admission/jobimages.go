@@ -10,7 +10,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
-	"github.com/gitopsd/gitopsd/cluster/control/vault"
+	"github.com/gitopsd/gitopsd/cluster/control/sealedvalues"
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
@@ -87,7 +87,7 @@ func unpulledJobImages(v *state.View) (images []jobImage) {
 		}
 		stack, _, _ := strings.Cut(key, "/")
 		for _, image := range newImages(v, stack, &spec.Value.Service) {
-			login, _, _ := vault.FindLogin(v, vault.RegistryOf(image.ref), team.ScopeOfStack(v, stack))
+			login, _, _ := sealedvalues.FindLogin(v, sealedvalues.RegistryOf(image.ref), team.ScopeOfStack(v, stack))
 			images = append(images, jobImage{image, spec.Value.Service.Name, login.SetAt.String()})
 		}
 	}
@@ -163,6 +163,6 @@ func jobImageNotices(v *state.View) (notices []api.Notice) {
 
 // mayNodeHaveLogin reports whether the registry has only denied the leader, which cannot try the logins of other nodes.
 func mayNodeHaveLogin(v *state.View, image missingJobImage) bool {
-	_, _, hasLogin := vault.FindLogin(v, vault.RegistryOf(image.Image), team.ScopeOfStack(v, image.Stack))
+	_, _, hasLogin := sealedvalues.FindLogin(v, sealedvalues.RegistryOf(image.Image), team.ScopeOfStack(v, image.Stack))
 	return image.IsDenied && !hasLogin && v.Nodes.Len() > 1
 }

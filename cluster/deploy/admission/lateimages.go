@@ -7,7 +7,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
-	"github.com/gitopsd/gitopsd/cluster/control/vault"
+	"github.com/gitopsd/gitopsd/cluster/control/sealedvalues"
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
@@ -97,7 +97,7 @@ func findImageRetry(v *state.View, stack string, now time.Time) (imageRetry, []p
 	images := imagesToPull(v, stack, last.Release, isDenied)
 	var login time.Time
 	for _, image := range images {
-		stored, _, _ := vault.FindLogin(v, vault.RegistryOf(image.ref), team.ScopeOfStack(v, stack))
+		stored, _, _ := sealedvalues.FindLogin(v, sealedvalues.RegistryOf(image.ref), team.ScopeOfStack(v, stack))
 		if stored.SetAt.After(login) {
 			login = stored.SetAt
 		}

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/control"
-	"github.com/gitopsd/gitopsd/cluster/control/vault"
+	"github.com/gitopsd/gitopsd/cluster/control/sealedvalues"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -81,7 +81,7 @@ func encryptedFileChanges(v *state.View, b *manifest.Bundle) (items []state.Item
 	if slices.ContainsFunc(b.Problems, func(p manifest.Problem) bool { return p.Stack == "" && p.Severity == manifest.Error }) {
 		return nil // the revision may not list all its stacks
 	}
-	files := vault.EncryptedFiles
+	files := sealedvalues.EncryptedFiles
 	for source, e := range files.All(v) {
 		if !v.Sources.Has(source) || source == b.Source && len(b.Encrypted) == 0 {
 			items = append(items, state.Item{files.Delete(source, e.Version)})

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/control"
-	"github.com/gitopsd/gitopsd/cluster/control/vault"
+	"github.com/gitopsd/gitopsd/cluster/control/sealedvalues"
 	"github.com/gitopsd/gitopsd/cluster/deploy/localsource"
 	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile/accept"
@@ -73,7 +73,7 @@ func (p *Pipeline) HandleTip(ctx context.Context, t Tip) error {
 			t.Revision, _, t.Err = p.ResolvePassed(ctx, e.Value, false)
 		}
 		if t.Err == nil {
-			t.Err = p.Admit(vault.DuringPoll(ctx), e.Value, t.Revision)
+			t.Err = p.Admit(sealedvalues.DuringPoll(ctx), e.Value, t.Revision)
 		}
 		if !errors.Is(t.Err, control.ErrConflict) {
 			break

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/gitopsd/gitopsd/cluster/control/vault"
+	"github.com/gitopsd/gitopsd/cluster/control/sealedvalues"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -23,7 +23,7 @@ func (p *Pipeline) loadWithStores(ctx context.Context, src Source, rev manifest.
 		return p.Severity == manifest.Error && p.Stack == ""
 	})
 	unread, err := stores.Supply(ctx, p.Leader, src.Name, loaded.Bundle.StoreReads, isPartial)
-	if err == nil && loaded.valuesVersion != vault.ValuesVersion(p.View(), src.Name) {
+	if err == nil && loaded.valuesVersion != sealedvalues.ValuesVersion(p.View(), src.Name) {
 		loaded, err = p.load(ctx, src, rev)
 	}
 	if err != nil {

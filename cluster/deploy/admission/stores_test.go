@@ -7,14 +7,14 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/gitopsd/gitopsd/cluster/control/vault"
+	"github.com/gitopsd/gitopsd/cluster/control/sealedvalues"
 	"github.com/gitopsd/gitopsd/sync/compose"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 	"github.com/gitopsd/gitopsd/sync/render"
 )
 
 // oneGrant lets the source team read vault:kv/shop.
-type oneGrant struct{ vault.StoreReader }
+type oneGrant struct{ sealedvalues.StoreReader }
 
 func (oneGrant) Refusal(source string, read manifest.StoreRead) string {
 	if source == "team" && read.Origin() == "vault:kv/shop" {
@@ -40,7 +40,7 @@ func TestPlanFailsPathsThatAreNotAllowed(t *testing.T) {
 	}
 	b.Source, b.StoreReads = "team", nil // as a client sends it
 	loaded := &Loaded{Bundle: b}
-	NewReviewer(emptyState{}, Config{Secrets: &vault.Vault{Stores: oneGrant{}}}).failRefused(loaded)
+	NewReviewer(emptyState{}, Config{Secrets: &sealedvalues.Store{Stores: oneGrant{}}}).failRefused(loaded)
 	var failures []string
 	for _, p := range loaded.Bundle.Problems {
 		if p.Severity == manifest.Error {

@@ -9,7 +9,7 @@ import (
 	"sync"
 
 	"github.com/gitopsd/gitopsd/cluster/control"
-	"github.com/gitopsd/gitopsd/cluster/control/vault"
+	"github.com/gitopsd/gitopsd/cluster/control/sealedvalues"
 	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile/accept"
@@ -144,7 +144,7 @@ type privateImage struct{ stack, container, ref, platform string }
 // privateImages returns the images for which a stack must prove its own access. Nodes use an image that they have
 // without asking its registry. Images that the stack already runs are exempt, so an outage blocks no other change.
 func privateImages(v *state.View, source string, st *manifest.Stack) (out []privateImage) {
-	isGuarded := vault.GuardedImages(v, team.Scope{Source: source, Stack: st.Name})
+	isGuarded := sealedvalues.GuardedImages(v, team.Scope{Source: source, Stack: st.Name})
 	if isGuarded == nil {
 		return nil
 	}
@@ -237,8 +237,8 @@ func (in *revision) privateImageProblems(v *state.View, st *manifest.Stack) (out
 
 // describeDenial replaces the runtime's text, which names accounts and may advise a login that all sources could use.
 func describeDenial(v *state.View, user team.Scope, image string) string {
-	registry := vault.RegistryOf(image)
-	if _, scope, ok := vault.FindLogin(v, registry, user); ok {
+	registry := sealedvalues.RegistryOf(image)
+	if _, scope, ok := sealedvalues.FindLogin(v, registry, user); ok {
 		return fmt.Sprintf("image %s does not exist, or its registry rejected the login for %s; renew that with "+
 			"`gitopsctl registry login %s --username USER%s`, or add one with --source %s",
 			image, scope, registry, scope.Flags(), team.Of(user.Source))

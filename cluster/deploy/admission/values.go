@@ -3,7 +3,7 @@ package admission
 import (
 	"context"
 
-	"github.com/gitopsd/gitopsd/cluster/control/vault"
+	"github.com/gitopsd/gitopsd/cluster/control/sealedvalues"
 	"github.com/gitopsd/gitopsd/cluster/deploy/localsource"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -35,20 +35,20 @@ func (rv *Reviewer) loadWith(
 	if err := rv.buildUnpullable(ctx, src, rev, &own); err != nil {
 		return nil, err
 	}
-	own.valuesVersion = vault.ValuesVersion(view, src.Name)
+	own.valuesVersion = sealedvalues.ValuesVersion(view, src.Name)
 	return &own, nil
 }
 
 // hasOldValues reports whether a variable or key changed after a revision was rendered.
 func (p *Pipeline) hasOldValues(source string, in *revision) bool {
-	return in.loaded.valuesVersion != vault.ValuesVersion(p.View(), source)
+	return in.loaded.valuesVersion != sealedvalues.ValuesVersion(p.View(), source)
 }
 
 // syncChangedValues has the sources with old values admitted again. It must run in the decision loop.
 func (p *Pipeline) syncChangedValues() {
 	for source, in := range p.revisions {
 		// Once per change: the watcher retries a failed sync by itself, with backoff.
-		version := vault.ValuesVersion(p.View(), source)
+		version := sealedvalues.ValuesVersion(p.View(), source)
 		if requested := in.requestedValues; version != in.loaded.valuesVersion &&
 			(requested == nil || *requested != version) {
 			next := *in

@@ -11,7 +11,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
-	"github.com/gitopsd/gitopsd/cluster/control/vault"
+	"github.com/gitopsd/gitopsd/cluster/control/sealedvalues"
 	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
 	"github.com/gitopsd/gitopsd/cluster/deploy/forge"
 	"github.com/gitopsd/gitopsd/cluster/deploy/localsource"
@@ -353,7 +353,7 @@ func (c *Commands) commitSource(
 	next := keepProgress(src.Source, old.Value)
 	var item state.Item
 	if src.Credentials != (admission.Credentials{}) {
-		next.Auth = vault.SourcePrefix + src.Name
+		next.Auth = sealedvalues.SourcePrefix + src.Name
 		sealed, err := c.Secrets.SealJSON(next.Auth, src.Credentials)
 		if err != nil {
 			return api.Result{}, err

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/control/vault"
+	"github.com/gitopsd/gitopsd/cluster/control/sealedvalues"
 	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -133,10 +133,10 @@ type PipelineFinder interface {
 var _ PipelineFinder = (*gitlab)(nil)
 
 // OpenSource unseals the credentials of a source.
-func OpenSource(vault *vault.Vault, s state.Source) (src admission.Source, err error) {
+func OpenSource(sealed *sealedvalues.Store, s state.Source) (src admission.Source, err error) {
 	src.Source = s
 	if s.Auth != "" {
-		err = vault.OpenJSON(s.Auth, &src.Credentials)
+		err = sealed.OpenJSON(s.Auth, &src.Credentials)
 	}
 	return src, err
 }

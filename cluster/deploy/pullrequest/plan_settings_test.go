@@ -7,7 +7,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
-	"github.com/gitopsd/gitopsd/cluster/control/vault"
+	"github.com/gitopsd/gitopsd/cluster/control/sealedvalues"
 	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -35,7 +35,7 @@ func (c *settingsCluster) PlanBundle(_ context.Context, b *manifest.Bundle) (p a
 
 func TestCommentShowsTheSettingsThatAMergeChanges(t *testing.T) {
 	c := &settingsCluster{movingBase: &movingBase{log: statetest.New()}}
-	host := feature.Host{Planner: c, Secrets: vault.New(c, vault.Config{})}
+	host := feature.Host{Planner: c, Secrets: sealedvalues.New(c, sealedvalues.Config{})}
 	r := &reviewer{manager: &manager{host: host, leader: c, repos: c}, source: "apps"}
 	comment := func(p *pull, base string, raises map[string]bool) string {
 		t.Helper()

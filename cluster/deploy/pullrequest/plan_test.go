@@ -7,7 +7,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
-	"github.com/gitopsd/gitopsd/cluster/control/vault"
+	"github.com/gitopsd/gitopsd/cluster/control/sealedvalues"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -44,7 +44,7 @@ func TestMergeDuringPlanningKeepsTheReviewedPlan(t *testing.T) {
 	if err := m.see("base"); err != nil {
 		t.Fatal(err)
 	}
-	host := feature.Host{Planner: m, Secrets: vault.New(m, vault.Config{})}
+	host := feature.Host{Planner: m, Secrets: sealedvalues.New(m, sealedvalues.Config{})}
 	r := &reviewer{manager: &manager{host: host, leader: m, repos: m}, source: "apps"}
 	p := &pull{plan: "reviewed", planned: "head", plannedBase: "base"}
 	p.Head, p.Trusted, p.Stacks = "head", true, []string{"shop"}

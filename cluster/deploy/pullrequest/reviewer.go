@@ -12,7 +12,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
-	"github.com/gitopsd/gitopsd/cluster/control/vault"
+	"github.com/gitopsd/gitopsd/cluster/control/sealedvalues"
 	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
 	"github.com/gitopsd/gitopsd/cluster/deploy/forge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -135,7 +135,7 @@ func (r *reviewer) inputsOf(v *state.View, dependsOn func(stack string) bool) st
 	src, _ := v.Sources.Get(r.source)
 	var key strings.Builder
 	fmt.Fprint(&key, r.base(v).Commit, src.Value.Seen, src.Value.Accepted, admission.PolicyVersion(v),
-		vault.ValuesVersion(v, r.source))
+		sealedvalues.ValuesVersion(v, r.source))
 	for name, e := range v.Stacks.All() {
 		if s := &e.Value; s.Source == r.source {
 			isInAnyPlan := s.Removing || admission.IsShownInPlans(s.Outcome.Kind)

@@ -10,7 +10,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
-	"github.com/gitopsd/gitopsd/cluster/control/vault"
+	"github.com/gitopsd/gitopsd/cluster/control/sealedvalues"
 	"github.com/gitopsd/gitopsd/cluster/deploy/forge"
 	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
@@ -64,7 +64,7 @@ func newRoundTest(t *testing.T) roundTest {
 	if err := c.see("base"); err != nil {
 		t.Fatal(err)
 	}
-	host := feature.Host{Planner: c, Secrets: vault.New(c, vault.Config{})}
+	host := feature.Host{Planner: c, Secrets: sealedvalues.New(c, sealedvalues.Config{})}
 	m := &manager{host: host, leader: c, repos: c, plans: &sharedPlans{}}
 	rt := roundTest{c, t, &reviewer{manager: m, source: "apps", client: silentForge{}, interval: defaultInterval}}
 	rt.r.pulls = map[int]*pull{}

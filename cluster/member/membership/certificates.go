@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/gitopsd/gitopsd/cluster/control/vault"
+	"github.com/gitopsd/gitopsd/cluster/control/sealedvalues"
 	"github.com/gitopsd/gitopsd/cluster/store/seal"
 	"github.com/gitopsd/gitopsd/cluster/transport/gossip"
 	"github.com/gitopsd/gitopsd/cluster/transport/trust"
@@ -17,7 +17,7 @@ import (
 // CA opens the cluster's certificate authority. It works only on servers.
 func (m *Manager) CA(v *state.View) (*trust.Authority, error) {
 	c, _ := v.Clusters.Get("cluster")
-	s, ok := v.Secrets.Get(vault.CAKey)
+	s, ok := v.Secrets.Get(sealedvalues.CAKey)
 	if !ok || c.Value.Roots == "" {
 		return nil, errors.New("the cluster has no certificate authority yet; wait for a leader")
 	}
@@ -40,14 +40,14 @@ func (m *Manager) putCA(v *state.View, a *trust.Authority) (state.Item, error) {
 		return nil, err
 	}
 	defer clear(key)
-	sealed, err := seal.Seal(vault.CAKey, key, m.cfg.Secrets.Recipients(vault.CAKey))
+	sealed, err := seal.Seal(sealedvalues.CAKey, key, m.cfg.Secrets.Recipients(sealedvalues.CAKey))
 	if err != nil {
 		return nil, err
 	}
 	c, _ := v.Clusters.Get("cluster")
-	s, _ := v.Secrets.Get(vault.CAKey)
+	s, _ := v.Secrets.Get(sealedvalues.CAKey)
 	c.Value.Roots = string(a.Roots().PEM())
-	return state.Item{state.Put("cluster", c.Version, c.Value), state.Put(vault.CAKey, s.Version, sealed)}, nil
+	return state.Item{state.Put("cluster", c.Version, c.Value), state.Put(sealedvalues.CAKey, s.Version, sealed)}, nil
 }
 
 // Roots returns the root certificates that the cluster trusts.
@@ -157,7 +157,7 @@ func (m *Manager) serverAddresses(v *state.View) []string {
 }
 
 // certificateName is the name under which a renewed certificate is sealed in transit.
-const certificateName = vault.ClusterPrefix + "certificate"
+const certificateName = sealedvalues.ClusterPrefix + "certificate"
 
 // sealCertificate implements [trust.Registrar.Seal]. A node of another version may be unable to
 // unseal and gets the plain certificate, unless it authenticated with an old CA, whose key may be

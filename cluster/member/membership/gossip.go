@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/gitopsd/gitopsd/cluster/control"
-	"github.com/gitopsd/gitopsd/cluster/control/vault"
+	"github.com/gitopsd/gitopsd/cluster/control/sealedvalues"
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/cluster/transport/gossip"
 	"github.com/gitopsd/gitopsd/cluster/transport/trust"
@@ -63,7 +63,7 @@ func (m *Manager) watchState(ctx context.Context) error {
 		// Peers would reject outdated keys from a replica that is still catching up.
 		keysAreUsable := m.IsCaughtUp() || early
 		isNeeded := m.Gossip() != nil || !m.isLone(view)
-		if e, _ := view.Secrets.Get(vault.GossipKeys); keysAreUsable && isNeeded && !bytes.Equal(e.Value.Sealed, sealed) {
+		if e, _ := view.Secrets.Get(sealedvalues.GossipKeys); keysAreUsable && isNeeded && !bytes.Equal(e.Value.Sealed, sealed) {
 			if next, err := m.OpenKeyring(view); err == nil {
 				if m.Gossip() == nil {
 					if err := m.startGossip(ctx, g, next.Keys); err != nil {

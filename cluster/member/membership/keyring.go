@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/gitopsd/gitopsd/cluster/control/vault"
+	"github.com/gitopsd/gitopsd/cluster/control/sealedvalues"
 	"github.com/gitopsd/gitopsd/cluster/store/seal"
 	"github.com/gitopsd/gitopsd/cluster/transport/gossip"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -70,7 +70,7 @@ func (r Keyring) install(g *gossip.Gossip, installed Keyring) error {
 
 // OpenKeyring unseals the gossip keyring of a view.
 func (m *Manager) OpenKeyring(v *state.View) (Keyring, error) {
-	e, ok := v.Secrets.Get(vault.GossipKeys)
+	e, ok := v.Secrets.Get(sealedvalues.GossipKeys)
 	if !ok {
 		return Keyring{}, errors.New("the cluster has no gossip key yet")
 	}
@@ -93,12 +93,12 @@ func (m *Manager) putKeyring(v *state.View, r Keyring, to map[string]string) (st
 		return nil, err
 	}
 	defer clear(b)
-	sealed, err := seal.Seal(vault.GossipKeys, b, to)
+	sealed, err := seal.Seal(sealedvalues.GossipKeys, b, to)
 	if err != nil {
 		return nil, err
 	}
-	e, _ := v.Secrets.Get(vault.GossipKeys)
-	return state.Item{state.Put(vault.GossipKeys, e.Version, sealed)}, nil
+	e, _ := v.Secrets.Get(sealedvalues.GossipKeys)
+	return state.Item{state.Put(sealedvalues.GossipKeys, e.Version, sealed)}, nil
 }
 
 // overlayKey is a public overlay key and the cluster's rotation count at its creation.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
-	"github.com/gitopsd/gitopsd/cluster/control/vault"
+	"github.com/gitopsd/gitopsd/cluster/control/sealedvalues"
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/cluster/store"
 	"github.com/gitopsd/gitopsd/cluster/transport/gossip"
@@ -50,9 +50,9 @@ func (l *Leader) Bootstrap(ctx context.Context) error {
 		}
 		items = append(items, item)
 	}
-	if _, ok := v.Secrets.Get(vault.GossipKeys); !ok {
+	if _, ok := v.Secrets.Get(sealedvalues.GossipKeys); !ok {
 		item, err := l.putKeyring(v, Keyring{Keys: [][]byte{newGossipKey()}},
-			l.cfg.Secrets.Recipients(vault.GossipKeys))
+			l.cfg.Secrets.Recipients(sealedvalues.GossipKeys))
 		if err != nil {
 			return err
 		}

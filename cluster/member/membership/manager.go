@@ -25,7 +25,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
-	"github.com/gitopsd/gitopsd/cluster/control/vault"
+	"github.com/gitopsd/gitopsd/cluster/control/sealedvalues"
 	"github.com/gitopsd/gitopsd/cluster/store"
 	"github.com/gitopsd/gitopsd/cluster/store/seal"
 	"github.com/gitopsd/gitopsd/cluster/transport/gossip"
@@ -71,7 +71,7 @@ type Config struct {
 	Member  *Member // nil on a standalone node
 	Store   *store.Store
 	Key     *seal.Key
-	Secrets *vault.Vault
+	Secrets *sealedvalues.Store
 	// Consistent waits until the local view has all committed entries.
 	Consistent func(context.Context) error
 	// RuntimeFault returns why the node cannot start containers, or nil.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
-	"github.com/gitopsd/gitopsd/cluster/control/vault"
+	"github.com/gitopsd/gitopsd/cluster/control/sealedvalues"
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/cluster/store"
 	"github.com/gitopsd/gitopsd/cluster/transport/trust"
@@ -300,8 +300,8 @@ func (m *Manager) announceAddress(
 
 // hasClusterKeys reports whether the cluster keys that this node needs are sealed to it.
 func (m *Manager) hasClusterKeys(v *state.View, self state.Node) bool {
-	for name, e := range v.Secrets.Below(vault.ClusterPrefix) {
-		if vault.IsAlwaysRecipient(name, self) && e.Value.Keys[m.cfg.ID] == nil {
+	for name, e := range v.Secrets.Below(sealedvalues.ClusterPrefix) {
+		if sealedvalues.IsAlwaysRecipient(name, self) && e.Value.Keys[m.cfg.ID] == nil {
 			return false
 		}
 	}

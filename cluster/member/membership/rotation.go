@@ -8,7 +8,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
-	"github.com/gitopsd/gitopsd/cluster/control/vault"
+	"github.com/gitopsd/gitopsd/cluster/control/sealedvalues"
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/cluster/transport/trust"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -59,7 +59,7 @@ func (l *Leader) rotateGossipKey(v *state.View, leaves string) (state.Item, erro
 	if err != nil {
 		return nil, err
 	}
-	to := l.cfg.Secrets.Recipients(vault.GossipKeys)
+	to := l.cfg.Secrets.Recipients(sealedvalues.GossipKeys)
 	delete(to, leaves)
 	return l.putKeyring(v, r.startRotation(), to)
 }
@@ -110,21 +110,21 @@ func (l *Leader) RunKeys(ctx context.Context, _ control.Leader) error {
 const resealDelayPerNode = 5 * time.Millisecond
 
 // reconcileKeys commits the key changes that are due and returns the delay until the next rotation
-// step, or 0. For prune, see [vault.Vault.Reseal].
+// step, or 0. For prune, see [sealedvalues.Store.Reseal].
 func (l *Leader) reconcileKeys(ctx context.Context, v *state.View, prune bool) (time.Duration, error) {
 	items, err := l.cfg.Secrets.Reseal(v, prune)
 	if err != nil { // continue with the other secrets, and retry after the next change
 		l.cfg.Logger.Warn("failed to reseal secrets", "err", err)
 	}
 	var wait time.Duration
-	if e, ok := v.Secrets.Get(vault.GossipKeys); ok && len(items) == 0 {
+	if e, ok := v.Secrets.Get(sealedvalues.GossipKeys); ok && len(items) == 0 {
 		r, err := l.OpenKeyring(v)
 		if err != nil {
 			return 0, err
 		}
 		if next, turns := r.nextStep(); turns {
 			if wait = e.At.Add(rotationStepDelay).Sub(l.Now().Log); wait <= 0 {
-				item, err := l.putKeyring(v, next, l.cfg.Secrets.Recipients(vault.GossipKeys))
+				item, err := l.putKeyring(v, next, l.cfg.Secrets.Recipients(sealedvalues.GossipKeys))
 				if err != nil {
 					return 0, err
 				}

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/control/vault"
+	"github.com/gitopsd/gitopsd/cluster/control/sealedvalues"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -142,8 +142,8 @@ func (a *adoption) editedSources() map[string]bool {
 func (a *adoption) adoptSecrets(keptSources map[string]bool) {
 	for key, e := range a.remote.Secrets.All() {
 		secret := e.Value
-		source, isCredential := strings.CutPrefix(key, vault.SourcePrefix)
-		if strings.HasPrefix(key, vault.ClusterPrefix) || (isCredential && keptSources[source]) {
+		source, isCredential := strings.CutPrefix(key, sealedvalues.SourcePrefix)
+		if strings.HasPrefix(key, sealedvalues.ClusterPrefix) || (isCredential && keptSources[source]) {
 			continue
 		}
 		// A former value is stored under another key than its name.

@@ -11,9 +11,9 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/control/sealedvalues"
 	"github.com/gitopsd/gitopsd/cluster/control/transfer"
-	"github.com/gitopsd/gitopsd/cluster/control/vault"
-	"github.com/gitopsd/gitopsd/cluster/member/backup"
+	"github.com/gitopsd/gitopsd/cluster/member/statearchive"
 	"github.com/gitopsd/gitopsd/cluster/store/blob"
 	"github.com/gitopsd/gitopsd/cluster/store/seal"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -28,7 +28,7 @@ type Config struct {
 	Key     *seal.Key
 	Blobs   *blob.Store
 	Files   *transfer.Files
-	Secrets *vault.Vault
+	Secrets *sealedvalues.Store
 	// Dial opens a connection to the [Service.ServeReplica] of a node.
 	Dial func(ctx context.Context, id, address string) (net.Conn, error)
 	// ResolveTip returns the latest commit of a source.
@@ -79,7 +79,7 @@ func (s *Service) Backup(ctx context.Context, req api.BackupRequest) (api.Backup
 		return no, err
 	}
 	view := s.View()
-	snapshot, err := backup.SealTo(view, s.cfg.Key, s.cfg.ID, req.To)
+	snapshot, err := statearchive.SealTo(view, s.cfg.Key, s.cfg.ID, req.To)
 	if err != nil {
 		return no, err
 	}
@@ -94,7 +94,7 @@ func (s *Service) Backup(ctx context.Context, req api.BackupRequest) (api.Backup
 	digests = slices.DeleteFunc(digests, func(d string) bool { return slices.Contains(missing, d) })
 	c, _ := view.Clusters.Get("cluster")
 	self, _ := view.Nodes.Get(s.cfg.ID)
-	h := backup.Header{
+	h := statearchive.Header{
 		Version: s.cfg.Version,
 		Made:    s.Now().Wall.UTC(),
 		Cluster: c.Value.ID,
@@ -102,7 +102,7 @@ func (s *Service) Backup(ctx context.Context, req api.BackupRequest) (api.Backup
 		Index:   view.Index,
 	}
 	return api.Backup{Missing: len(missing), Write: func(w io.Writer) error {
-		return backup.WriteFrom(w, req.To, h, snapshot, digests, s.cfg.Blobs.Open)
+		return statearchive.WriteFrom(w, req.To, h, snapshot, digests, s.cfg.Blobs.Open)
 	}}, nil
 }
 

@@ -23,7 +23,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
-	"github.com/gitopsd/gitopsd/cluster/control/vault"
+	"github.com/gitopsd/gitopsd/cluster/control/sealedvalues"
 	"github.com/gitopsd/gitopsd/cluster/store"
 	"github.com/gitopsd/gitopsd/cluster/store/blob"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -67,7 +67,7 @@ func NewSurvey(log *store.Survivor, node string, blobs *blob.Store) (Survey, err
 		return s, fmt.Errorf(
 			"cannot recover from node %s: it joined but never received the Raft log; use another server", node)
 	}
-	ca, made := v.Secrets.Get(vault.CAKey)
+	ca, made := v.Secrets.Get(sealedvalues.CAKey)
 	if self.Value.Role == state.RoleWorker || (made && ca.Value.Keys[node] == nil) {
 		return s, errors.New("this node is a worker or a newly joined server and lacks the cluster keys. " +
 			"Recover on a server, even a non-voter. If none is left, restore a backup with `gitopsd restore`, " +

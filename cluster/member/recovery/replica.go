@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/gitopsd/gitopsd/cluster/control/vault"
+	"github.com/gitopsd/gitopsd/cluster/control/sealedvalues"
 	"github.com/gitopsd/gitopsd/cluster/transport/trust"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -65,7 +65,7 @@ func (s *Service) sendReplica(ctx context.Context, conn net.Conn) error {
 	server, _ := trust.PeerOf(conn)
 	v, rewrapped := s.View(), map[string]state.Secret{}
 	for name, e := range v.Secrets.All() {
-		if e.Value.Keys[s.cfg.ID] == nil || strings.HasPrefix(name, vault.ClusterPrefix) {
+		if e.Value.Keys[s.cfg.ID] == nil || strings.HasPrefix(name, sealedvalues.ClusterPrefix) {
 			continue
 		}
 		// The server reports the secrets that no node could provide.

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/control"
-	"github.com/gitopsd/gitopsd/cluster/control/vault"
-	"github.com/gitopsd/gitopsd/cluster/member/backup"
+	"github.com/gitopsd/gitopsd/cluster/control/sealedvalues"
+	"github.com/gitopsd/gitopsd/cluster/member/statearchive"
 	"github.com/gitopsd/gitopsd/cluster/store"
 	"github.com/gitopsd/gitopsd/cluster/store/blob"
 	"github.com/gitopsd/gitopsd/cluster/store/seal"
@@ -31,7 +31,7 @@ type Restoring struct {
 
 // Restored summarizes a restored backup.
 type Restored struct {
-	Backup                         backup.Header
+	Backup                         statearchive.Header
 	Cluster                        string // ID
 	Stacks, Sources, Secrets, Data int    // counts; Data counts volumes, whose contents are not backed up
 	Nodes                          []string
@@ -49,11 +49,11 @@ func Restore(r io.Reader, to Restoring) (Restored, error) {
 
 func (to Restoring) restore(r io.Reader) (Restored, error) {
 	var out Restored
-	h, restored, err := backup.Read(r, to.Person, to.Blobs.PutAs)
+	h, restored, err := statearchive.Read(r, to.Person, to.Blobs.PutAs)
 	if err != nil {
 		return out, err
 	}
-	if restored, err = backup.SealFor(restored.View(), to.Person,
+	if restored, err = statearchive.SealFor(restored.View(), to.Person,
 		map[string]string{to.Log.ID: to.Key.Public()}); err != nil {
 		return out, err
 	}
@@ -115,7 +115,7 @@ func (to Restoring) resetIdentity(v *state.View, c state.Entry[state.Cluster]) [
 	next := c.Value
 	next.ID, next.Roots = to.Cluster, ""
 	items := []state.Item{{state.Put("cluster", c.Version, next)}}
-	for _, name := range []string{vault.CAKey, vault.GossipKeys} {
+	for _, name := range []string{sealedvalues.CAKey, sealedvalues.GossipKeys} {
 		if e, ok := v.Secrets.Get(name); ok {
 			items = append(items, state.Item{state.Delete[state.Secret](name, e.Version)})
 		}

@@ -10,7 +10,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
-	"github.com/gitopsd/gitopsd/cluster/control/vault"
+	"github.com/gitopsd/gitopsd/cluster/control/sealedvalues"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/placement/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/placement/team"
@@ -97,8 +97,8 @@ func clusterLoginsOf(v *state.View, user team.Scope, release *state.Release) (ou
 	for _, hash := range release.Services {
 		spec, _ := v.Specs.Get(hash)
 		for i := range spec.Value.Service.Containers {
-			registry := vault.RegistryOf(spec.Value.Service.Containers[i].Image)
-			if _, scope, ok := vault.FindLogin(v, registry, user); ok && scope == (team.Scope{}) {
+			registry := sealedvalues.RegistryOf(spec.Value.Service.Containers[i].Image)
+			if _, scope, ok := sealedvalues.FindLogin(v, registry, user); ok && scope == (team.Scope{}) {
 				out = append(out, registry)
 			}
 		}

@@ -9,7 +9,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
-	"github.com/gitopsd/gitopsd/cluster/control/vault"
+	"github.com/gitopsd/gitopsd/cluster/control/sealedvalues"
 	"github.com/gitopsd/gitopsd/reconcile/placement/team"
 	"github.com/gitopsd/gitopsd/reconcile/release/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -37,7 +37,7 @@ func (c commands) setSecret(ctx context.Context, r feature.Request) (api.Result,
 		message = "secret " + name + " has its previous value again"
 	}
 	event := feature.Write{Operation: r.Operation, Message: message}.AuditEvent(c.Now().Wall)
-	write := vault.Write{
+	write := sealedvalues.Write{
 		Name:     name,
 		Value:    r.Secret.Value,
 		Ref:      ref,
@@ -170,7 +170,7 @@ func (c commands) removeSecret(ctx context.Context, r feature.Request) (api.Resu
 			}
 		}
 	}
-	if service := vault.ServiceUsing(v, r.Secret.Name); service != "" {
+	if service := sealedvalues.ServiceUsing(v, r.Secret.Name); service != "" {
 		return api.Result{}, api.Conflictf(
 			"service %s uses secret %s or may roll back to it; wait for its rollout to finish", service, r.Secret.Name)
 	}

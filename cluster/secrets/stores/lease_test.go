@@ -18,7 +18,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
-	"github.com/gitopsd/gitopsd/cluster/control/vault"
+	"github.com/gitopsd/gitopsd/cluster/control/sealedvalues"
 	"github.com/gitopsd/gitopsd/cluster/store/seal"
 	"github.com/gitopsd/gitopsd/fixtures/conform/reader"
 	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
@@ -78,7 +78,7 @@ func newLeaseWorld(t *testing.T) *leaseWorld {
 		state.Set("shop", state.Source{Name: "shop", Yes: true})))
 	log := slog.New(slog.DiscardHandler)
 	w.service = &service{Host: feature.Host{
-		State: w, ID: "a", Logger: log, Secrets: vault.New(w, vault.Config{ID: "a", Key: key, Logger: log}),
+		State: w, ID: "a", Logger: log, Secrets: sealedvalues.New(w, sealedvalues.Config{ID: "a", Key: key, Logger: log}),
 	}}
 	w.must(w.service.Secrets.EnsureHashKey(t.Context(), w))
 	_, err = w.service.set(t.Context(), w.request(), api.StoreSpec{StoreSettings: api.StoreSettings{
@@ -95,7 +95,7 @@ func newLeaseWorld(t *testing.T) *leaseWorld {
 func (w *leaseWorld) storeAsBeforeFormat7(path string) {
 	read := manifest.StoreRead{Stack: "shop", Store: "vault", Path: path}
 	old := reference{StoreRead: read, Source: "shop", Lease: "expired"}
-	w.must(commit(w.t.Context(), w, references.Set(vault.StoreValuesName("shop", read), old)))
+	w.must(commit(w.t.Context(), w, references.Set(sealedvalues.StoreValuesName("shop", read), old)))
 	w.service.isUpgraded.Store(true)
 }
 
@@ -323,7 +323,7 @@ func TestUpgradeAddsNoTypes(t *testing.T) {
 		_, err := w.service.Supply(t.Context(), w, "shop", []manifest.StoreRead{read}, true)
 		w.must(err)
 		w.rotate()
-		listing, _ := state.VariableListings.Get(w.View(), vault.StoreValuesName("shop", read))
+		listing, _ := state.VariableListings.Get(w.View(), sealedvalues.StoreValuesName("shop", read))
 		return listing.Value.Variables[0].JSON
 	}
 	before := isTyped("db/flags")
@@ -347,7 +347,7 @@ func TestFailingStoreIsRetriedWithBackoff(t *testing.T) {
 		for range times {
 			clear(w.keeper.due)
 			w.step()
-			delay := time.Until(w.keeper.due[vault.StoreValuesName("shop", reads[1])])
+			delay := time.Until(w.keeper.due[sealedvalues.StoreValuesName("shop", reads[1])])
 			delays = append(delays, delay.Round(30*time.Second))
 		}
 		return delays
@@ -396,7 +396,7 @@ func TestOnlyASyncRereadsAFailingPath(t *testing.T) {
 		w.must(err)
 		return len(unread) == 0
 	}
-	if poll := vault.DuringPoll(t.Context()); isRead(poll, true) || isRead(poll, false) || !isRead(t.Context(), false) {
+	if poll := sealedvalues.DuringPoll(t.Context()); isRead(poll, true) || isRead(poll, false) || !isRead(t.Context(), false) {
 		t.Error("want a poll to leave the path alone, and a sync to read it")
 	}
 }

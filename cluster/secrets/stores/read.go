@@ -8,12 +8,12 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
-	"github.com/gitopsd/gitopsd/cluster/control/vault"
+	"github.com/gitopsd/gitopsd/cluster/control/sealedvalues"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// Supply implements [vault.StoreReader]. It contacts no store for a reference that has values.
+// Supply implements [sealedvalues.StoreReader]. It contacts no store for a reference that has values.
 func (s *service) Supply(
 	ctx context.Context, leader control.State, source string, reads []manifest.StoreRead, keep bool,
 ) (unread []manifest.Problem, err error) {
@@ -23,7 +23,7 @@ func (s *service) Supply(
 	_ = s.upgradeLeases(ctx, leader) // the controller reports a failure, which must not hold the revision
 	wanted, tried := map[string]bool{}, map[string]bool{}
 	for _, read := range reads {
-		key := vault.StoreValuesName(source, read)
+		key := sealedvalues.StoreValuesName(source, read)
 		wanted[key] = true
 		e, _ := references.Get(leader.View(), key)
 		next := reference{StoreRead: read, Source: source}
@@ -33,7 +33,7 @@ func (s *service) Supply(
 			}
 			e, _ = references.Get(leader.View(), key)
 		}
-		isBackingOff := e.Value.Error != "" && vault.IsPoll(ctx)
+		isBackingOff := e.Value.Error != "" && sealedvalues.IsPoll(ctx)
 		if !tried[key] && (e.Value.Changed.IsZero() && !isBackingOff || refusal(leader.View(), next) != "") {
 			if err := s.readFirst(ctx, leader, key, next); err != nil {
 				return nil, err
@@ -137,7 +137,7 @@ func checkKeys(v *state.View, key, store string, next manifest.VariableSet, drop
 		"`gitopsctl store refresh %s --drop-key KEY`", firstFew(gone, ", "), store)
 }
 
-// Refusal implements [vault.StoreReader].
+// Refusal implements [sealedvalues.StoreReader].
 func (s *service) Refusal(source string, read manifest.StoreRead) string {
 	return refusal(s.View(), reference{StoreRead: read, Source: source})
 }

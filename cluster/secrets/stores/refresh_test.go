@@ -16,7 +16,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
-	"github.com/gitopsd/gitopsd/cluster/control/vault"
+	"github.com/gitopsd/gitopsd/cluster/control/sealedvalues"
 	"github.com/gitopsd/gitopsd/cluster/store/seal"
 	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
@@ -77,7 +77,7 @@ func newWorld(t *testing.T) *world {
 	w.must(commit(t.Context(), w, state.Set("a", state.Node{Name: "a", Role: state.RoleServer, SealKey: key.Public()})))
 	log := slog.New(slog.DiscardHandler)
 	w.service = &service{Host: feature.Host{
-		State: w, ID: "a", Logger: log, Secrets: vault.New(w, vault.Config{ID: "a", Key: key, Logger: log}),
+		State: w, ID: "a", Logger: log, Secrets: sealedvalues.New(w, sealedvalues.Config{ID: "a", Key: key, Logger: log}),
 	}}
 	_, err = w.service.set(t.Context(), w.request(), api.StoreSpec{StoreSettings: api.StoreSettings{
 		Name: "own", Kind: api.StoreHTTP, URL: server.URL, Refresh: manifest.Duration(time.Hour),
@@ -98,7 +98,7 @@ func (w *world) refresh(body, want string, drop ...string) error {
 	w.body.Store(body)
 	_, err := w.service.refresh(w.t.Context(), w.request(), api.StoreRequest{Name: "own", DropKeys: drop})
 	var set manifest.VariableSet
-	w.must(w.service.Secrets.OpenJSON(vault.StoreValuesName("shop", mail), &set))
+	w.must(w.service.Secrets.OpenJSON(sealedvalues.StoreValuesName("shop", mail), &set))
 	if len(set.Variables) != 1 || set.Variables[0].Name+"="+set.Variables[0].Value != want {
 		w.t.Errorf("after %s: got %v, want %s", body, set.Variables, want)
 	}

@@ -9,7 +9,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
-	"github.com/gitopsd/gitopsd/cluster/control/vault"
+	"github.com/gitopsd/gitopsd/cluster/control/sealedvalues"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -50,7 +50,7 @@ func (w *certificateWatch) notices(v *state.View) (out []api.Notice) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	next := map[string]cachedCertificates{}
-	for _, stack := range vault.RememberedStacks(v) {
+	for _, stack := range sealedvalues.RememberedStacks(v) {
 		if e := v.Stacks.Ref(stack); e == nil || e.Value.Applied == nil {
 			continue
 		}

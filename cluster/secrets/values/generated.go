@@ -11,7 +11,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
-	"github.com/gitopsd/gitopsd/cluster/control/vault"
+	"github.com/gitopsd/gitopsd/cluster/control/sealedvalues"
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -24,8 +24,8 @@ import (
 type generatedKey struct {
 	api.GeneratedValue
 	value []byte
-	edits []vault.QueuedEdit // that set it, and that no rendering has applied
-	isNew bool               // only those edits know it
+	edits []sealedvalues.QueuedEdit // that set it, and that no rendering has applied
+	isNew bool                      // only those edits know it
 }
 
 // keysOf returns the keys of a memory. Those of removed releases are omitted if another release has the same.
@@ -87,12 +87,12 @@ func (s store) generatedKeys(v *state.View, source, stack string) ([]generatedKe
 	if err != nil {
 		return nil, err
 	}
-	if owner := vault.MemoryOwner(v, stack); owner != source && owner != "" {
+	if owner := sealedvalues.MemoryOwner(v, stack); owner != source && owner != "" {
 		m = &manifest.GeneratedMemory{}
 	}
 	_, isFormer := state.FormerOwners.Get(v, stack)
 	keys := keysOf(stack, m, isFormer)
-	for _, e := range vault.QueuedEdits(v) {
+	for _, e := range sealedvalues.QueuedEdits(v) {
 		var edit manifest.GeneratedEdit
 		if e.Source != source || e.Stack != stack || slices.Contains(m.Edits, e.ID) {
 			continue
@@ -119,12 +119,12 @@ func (s store) generatedKeys(v *state.View, source, stack string) ([]generatedKe
 func (s store) listGenerated(_ context.Context, _ api.Reader, q api.StackQuery) ([]api.GeneratedValue, error) {
 	v, all := s.View(), []api.GeneratedValue{}
 	var scopes [][2]string
-	for _, stack := range vault.RememberedStacks(v) {
-		if owner := vault.MemoryOwner(v, stack); owner != "" {
+	for _, stack := range sealedvalues.RememberedStacks(v) {
+		if owner := sealedvalues.MemoryOwner(v, stack); owner != "" {
 			scopes = append(scopes, [2]string{stack, owner})
 		}
 	}
-	for _, e := range vault.QueuedEdits(v) {
+	for _, e := range sealedvalues.QueuedEdits(v) {
 		scopes = append(scopes, [2]string{e.Stack, e.Source})
 	}
 	slices.SortFunc(scopes, func(a, b [2]string) int { return slices.Compare(a[:], b[:]) })
@@ -154,7 +154,7 @@ type selection struct {
 
 func (s store) selectKeys(in api.GeneratedKeys) (sel selection, err error) {
 	v := s.View()
-	owner := vault.MemoryOwner(v, in.Stack)
+	owner := sealedvalues.MemoryOwner(v, in.Stack)
 	if api.IsPreviewSource(owner) {
 		return sel, api.Invalidf("stack %s is a preview, whose generated values cannot be read or changed", in.Stack)
 	}
@@ -270,7 +270,7 @@ func (s store) resetGenerated(ctx context.Context, r feature.Request, in api.Gen
 // may be garbage-collected, so its edits stay.
 func (s store) runEditCollector(ctx context.Context, l control.Leader) error {
 	return periodic.Follow(ctx, l, func(v *state.View, seen uint64) error {
-		if control.TablesChanged(v, seen, "secrets", "stacks") && len(vault.QueuedEdits(v)) > 0 {
+		if control.TablesChanged(v, seen, "secrets", "stacks") && len(sealedvalues.QueuedEdits(v)) > 0 {
 			return l.Do(ctx, func() error { return s.collectEdits(ctx, l) })
 		}
 		return nil
@@ -280,7 +280,7 @@ func (s store) runEditCollector(ctx context.Context, l control.Leader) error {
 func (s store) collectEdits(ctx context.Context, l control.Leader) error {
 	v := l.View()
 	var plan plan.Plan
-	for _, e := range vault.QueuedEdits(v) {
+	for _, e := range sealedvalues.QueuedEdits(v) {
 		if stack, _ := v.Stacks.Get(e.Stack); stack.Value.Applied == nil || stack.Value.Source != e.Source {
 			continue
 		}

@@ -10,7 +10,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
-	"github.com/gitopsd/gitopsd/cluster/control/vault"
+	"github.com/gitopsd/gitopsd/cluster/control/sealedvalues"
 	"github.com/gitopsd/gitopsd/reconcile/placement/team"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -20,8 +20,8 @@ const maxKeys = 16
 // recipients lists the keys that have exactly this scope.
 func recipients(v *state.View, scope team.Scope) []string {
 	out := []string{}
-	for name := range v.Secrets.Below(vault.SOPSPrefix) {
-		if recipient, of := team.SplitKey(strings.TrimPrefix(name, vault.SOPSPrefix)); of == scope {
+	for name := range v.Secrets.Below(sealedvalues.SOPSPrefix) {
+		if recipient, of := team.SplitKey(strings.TrimPrefix(name, sealedvalues.SOPSPrefix)); of == scope {
 			out = append(out, recipient)
 		}
 	}
@@ -82,7 +82,7 @@ func (s store) importKeys(ctx context.Context, r feature.Request, in api.SOPSKey
 	var changes []state.Change
 	added := slices.Sorted(maps.Keys(keys))
 	for _, recipient := range added {
-		sealed, err := s.Secrets.SealJSON(r.Scope.Key(vault.SOPSPrefix+recipient), keys[recipient])
+		sealed, err := s.Secrets.SealJSON(r.Scope.Key(sealedvalues.SOPSPrefix+recipient), keys[recipient])
 		if err != nil {
 			return api.Result{}, err
 		}
@@ -102,7 +102,7 @@ func (s store) removeKey(ctx context.Context, r feature.Request, in api.SOPSReci
 	if _, err := age.ParseX25519Recipient(in.Recipient); err != nil { // not quoted: it may be a private key
 		return api.Result{}, api.Invalidf("invalid recipient; use a line of `gitopsctl sops recipient`")
 	}
-	v, name := s.View(), r.Scope.Key(vault.SOPSPrefix+in.Recipient)
+	v, name := s.View(), r.Scope.Key(sealedvalues.SOPSPrefix+in.Recipient)
 	e, ok := v.Secrets.Get(name)
 	if !ok {
 		return api.Result{}, api.NotFoundf("SOPS recipient", in.Recipient, recipients(v, r.Scope))

@@ -10,7 +10,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
-	"github.com/gitopsd/gitopsd/cluster/control/vault"
+	"github.com/gitopsd/gitopsd/cluster/control/sealedvalues"
 	"github.com/gitopsd/gitopsd/reconcile/release/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -25,7 +25,7 @@ const maxEdits = 100
 type previousValues map[string]*manifest.Variable
 
 func previousName(scope manifest.VariableScope) string {
-	return ".previous" + vault.VariablesName(scope)
+	return ".previous" + sealedvalues.VariablesName(scope)
 }
 
 func (s store) previous(e *edit) (previousValues, error) {

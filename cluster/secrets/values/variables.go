@@ -21,7 +21,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/cluster/control/peer"
-	"github.com/gitopsd/gitopsd/cluster/control/vault"
+	"github.com/gitopsd/gitopsd/cluster/control/sealedvalues"
 	"github.com/gitopsd/gitopsd/reconcile/placement/team"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -76,7 +76,7 @@ func (s store) open(scope manifest.VariableScope) (*edit, error) {
 		return nil, api.Invalidf("cannot tell which source the variables belong to; add --source NAME")
 	}
 	var set manifest.VariableSet
-	stored, exists := v.Secrets.Get(vault.VariablesName(scope))
+	stored, exists := v.Secrets.Get(sealedvalues.VariablesName(scope))
 	if exists {
 		if err := s.Secrets.Decode(stored.Value, &set); err != nil {
 			return nil, err
@@ -160,7 +160,7 @@ func (s store) remove(ctx context.Context, r feature.Request, removal api.Variab
 		}
 		delete(e.variables, name)
 	}
-	message, name := "removed "+e.describe(names), vault.VariablesName(e.scope)
+	message, name := "removed "+e.describe(names), sealedvalues.VariablesName(e.scope)
 	if len(e.variables) > 0 {
 		return s.save(ctx, r, e, message)
 	}
@@ -188,7 +188,7 @@ func (s store) save(ctx context.Context, r feature.Request, e *edit, message str
 		return api.Result{}, api.Invalidf("the variables exceed the limit of %s for one stack, source or env_file; "+
 			"store large values with `gitopsctl secret set`", manifest.Bytes(manifest.MaxSecret))
 	}
-	sealed, err := s.Secrets.SealJSON(vault.VariablesName(e.scope), set)
+	sealed, err := s.Secrets.SealJSON(sealedvalues.VariablesName(e.scope), set)
 	if err != nil {
 		return api.Result{}, err
 	}
@@ -262,7 +262,7 @@ func (s store) list(_ context.Context, reader api.Reader, q api.ValuesQuery) (ap
 			out.Sets = append(out.Sets, set)
 		}
 	}
-	out.Deployed = slices.DeleteFunc(vault.DeployedStacks(v, q.Source), func(d manifest.DeployedStack) bool {
+	out.Deployed = slices.DeleteFunc(sealedvalues.DeployedStacks(v, q.Source), func(d manifest.DeployedStack) bool {
 		return !reader.Sees(d.Name)
 	})
 	return out, nil

@@ -140,7 +140,7 @@ type errorCounter struct {
 	watches map[string]*routeWatch // by record name
 	// departed has the last watch of each URL that has left its service, by URL. A route that moves may be absent a while.
 	departed map[string]departure
-	holds    map[string]hold // by service key
+	stops    map[string]stopSpan // by service key
 }
 
 type departure struct {

@@ -15,8 +15,8 @@ import (
 // maxReturnTime is how long a service that does not become ready after a hold excuses errors.
 const maxReturnTime = 2 * time.Minute
 
-// hold has the wall times at which a service was first and last seen stopped.
-type hold struct{ first, last time.Time }
+// stopSpan has the wall times at which a service was first and last seen stopped.
+type stopSpan struct{ first, last time.Time }
 
 func hasHolds(v *state.View) bool {
 	for range state.Holds.All(v) {
@@ -28,21 +28,21 @@ func hasHolds(v *state.View) bool {
 // followHolds returns since when errors are excused: by service key for the services that are stopped, and by stack for
 // the routes that may lead to a service that is returning.
 func (c *errorCounter) followHolds(v *state.View, now time.Time) (excused map[string]time.Time) {
-	former := c.holds
-	c.holds = map[string]hold{}
+	former := c.stops
+	c.stops = map[string]stopSpan{}
 	excused = map[string]time.Time{}
 	for key, e := range v.Services.All() {
 		h, wasHeld := former[key]
 		if e.Value.Hold == state.HoldStopped {
-			c.holds[key] = hold{first: cmp.Or(h.first, now), last: now}
-			excused[key] = c.holds[key].first
+			c.stops[key] = stopSpan{first: cmp.Or(h.first, now), last: now}
+			excused[key] = c.stops[key].first
 			continue
 		}
 		if !wasHeld || now.Sub(h.last) > maxReturnTime || v.ServiceSpec(e.Value.Target).Job() {
 			continue
 		}
 		if e.Value.Hold == state.HoldResuming {
-			c.holds[key] = h
+			c.stops[key] = h
 		}
 		name, _, _ := strings.Cut(key, "/")
 		stack, _ := v.Stacks.Get(name)

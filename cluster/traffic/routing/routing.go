@@ -13,7 +13,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
-	"github.com/gitopsd/gitopsd/cluster/control/vault"
+	"github.com/gitopsd/gitopsd/cluster/control/sealedvalues"
 	"github.com/gitopsd/gitopsd/cluster/deploy/measure"
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/cluster/network/ingress"
@@ -22,8 +22,8 @@ import (
 
 // Names of sealed secrets.
 const (
-	certificatePrefix = vault.ProxyPrefix + "certificate/" // followed by the host
-	usersPrefix       = vault.ProxyPrefix + "users/"       // followed by the name of the htpasswd secret
+	certificatePrefix = sealedvalues.ProxyPrefix + "certificate/" // followed by the host
+	usersPrefix       = sealedvalues.ProxyPrefix + "users/"       // followed by the name of the htpasswd secret
 	caSecret          = ".ingress/ca"
 	accountSecret     = ".ingress/acme-account"
 	dnsSecret         = ".ingress/dns"

@@ -12,7 +12,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
-	"github.com/gitopsd/gitopsd/cluster/control/vault"
+	"github.com/gitopsd/gitopsd/cluster/control/sealedvalues"
 	"github.com/gitopsd/gitopsd/cluster/network/ingress"
 	"github.com/gitopsd/gitopsd/cluster/store/seal"
 	"github.com/gitopsd/gitopsd/cluster/traffic/certs"
@@ -55,8 +55,8 @@ func (w *world) Propose(_ context.Context, c state.Command) (state.Result, error
 
 func newWorld(t *testing.T, spec manifest.Service) *world {
 	w, key := &world{t: t, log: state.New(), now: time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)}, must(seal.NewKey())
-	vault := vault.New(w, vault.Config{ID: "n1", Key: key})
-	host := feature.Host{State: w, ID: "n1", Secrets: vault, Logger: slog.New(slog.DiscardHandler)}
+	sealed := sealedvalues.New(w, sealedvalues.Config{ID: "n1", Key: key})
+	host := feature.Host{State: w, ID: "n1", Secrets: sealed, Logger: slog.New(slog.DiscardHandler)}
 	host.Peers.Self = host.ID
 	r := &router{Host: host, proxy: w, windows: map[windowKey]nodeSamples{}}
 	r.isUsed.Store(true)
@@ -95,7 +95,7 @@ func (w *world) settle(wantNotices string) *ingress.Table {
 
 func (w *world) setSecret(name, value string) {
 	must(0, w.issuer.Secrets.Put(w.t.Context(),
-		vault.Write{Name: name, Value: []byte(value), Ref: manifest.Hash(value)}))
+		sealedvalues.Write{Name: name, Value: []byte(value), Ref: manifest.Hash(value)}))
 }
 
 const day = 24 * time.Hour
@@ -178,7 +178,7 @@ func TestUsersFollowTheAppliedRelease(t *testing.T) {
 	var history []state.Outcome
 	for _, user := range []string{"first", "second"} {
 		value := []byte(user + ":$2y$05$" + strings.Repeat("a", 53))
-		must(0, w.issuer.Secrets.Put(t.Context(), vault.Write{Name: "users", Stack: "shop", Value: value, Ref: user}))
+		must(0, w.issuer.Secrets.Put(t.Context(), sealedvalues.Write{Name: "users", Stack: "shop", Value: value, Ref: user}))
 		release := state.Release{Stack: manifest.Stack{Secrets: []manifest.Secret{{Name: "users", Ref: user}}}}
 		must(0, commit(t.Context(), w, state.Set(user, release)))
 		history = append(history, state.Outcome{Release: user})

@@ -247,9 +247,8 @@ func (b *Board) Release(node, service string, spec *manifest.Service) {
 	b.Adjust(service, Held{Node: node, Spec: spec}, -1)
 }
 
-// Hold records a stopping task. It keeps its reservations and ports, but no longer counts as a
-// replica.
-func (b *Board) Hold(node, service string, spec *manifest.Service) {
+// ReserveLeaving records a stopping task. It keeps its reservations and ports, but no longer counts as a replica.
+func (b *Board) ReserveLeaving(node, service string, spec *manifest.Service) {
 	b.Adjust(service, Held{Node: node, Spec: spec, Leaving: true}, 1)
 }
 

@@ -27,7 +27,7 @@ type Eviction struct {
 // Evict finds a node on which the task fits after preemption, and a minimal set of tasks to stop
 // there. Like Kubernetes, it prefers the fewest disruption budget violations, then the lowest
 // maximum priority, then the fewest tasks. Quotas still apply. The board is not changed: the caller
-// applies the result with Release, Hold and Take.
+// applies the result with Release, ReserveLeaving and Take.
 func (b *Board) Evict(a Ask, tasks []Evictable) Eviction {
 	b.adjustTasks(a.Service, a.Instead, -1)
 	on := make([][]int, len(b.nodes))

@@ -30,7 +30,7 @@ func TestEvictMakesNoMoreRoomThanItTakes(t *testing.T) {
 				switch {
 				case slices.Contains(without, i):
 				case e.Leaving:
-					b.Hold(e.Node, e.Service, e.Spec)
+					b.ReserveLeaving(e.Node, e.Service, e.Spec)
 				default:
 					b.Take(e.Node, e.Service, e.Spec)
 				}

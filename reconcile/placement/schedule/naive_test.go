@@ -223,7 +223,7 @@ func TestPlaceIsAsTheNaiveOne(t *testing.T) {
 			case step == 2 && len(w.nodes) > 0:
 				n := rapid.SampledFrom(w.nodes).Draw(t, "where").ID
 				if !slices.ContainsFunc(w.tasks, func(o task) bool { return o.node == n && len(o.spec.Ports)*len(spec.Ports) > 0 && o.service != service }) {
-					b.Hold(n, service, spec)
+					b.ReserveLeaving(n, service, spec)
 					w.tasks = append(w.tasks, task{n, service, spec, true})
 				}
 			default:
@@ -264,7 +264,7 @@ func alone(t *rapid.T, w *naive, a schedule.Ask, node string) {
 	for _, old := range w.tasks {
 		switch {
 		case old.leaving:
-			b.Hold(old.node, old.service, old.spec)
+			b.ReserveLeaving(old.node, old.service, old.spec)
 		default:
 			b.Take(old.node, old.service, old.spec)
 		}

@@ -1,7 +1,7 @@
 // Package schedule chooses the node for a task and explains each refusal.
 //
 // The caller puts the nodes on a [Board], the scheduler state, and records the existing tasks with
-// [Board.Take] and [Board.Hold]. [Board.Place] answers a placement request, an [Ask], with a node
+// [Board.Take] and [Board.ReserveLeaving]. [Board.Place] answers a placement request, an [Ask], with a node
 // or with the reasons why none fits. [Board.Evict] finds lower-priority tasks to preempt, and
 // [Board.Better] finds a node that improves the balance.
 //
@@ -100,7 +100,7 @@ type Ask struct {
 type Held struct {
 	Node    string
 	Spec    *manifest.Service
-	Leaving bool // it was counted by [Board.Hold], not by [Board.Take]
+	Leaving bool // it was counted by [Board.ReserveLeaving], not by [Board.Take]
 }
 
 // Placement is the answer to an Ask: a node, or a refusal.

@@ -130,7 +130,7 @@ func (s *situation) run(t *testing.T, d *datadriven.TestData) string {
 		s.board.Fail(name, d.CmdArgs[1].Key, 5)
 	case "hold":
 		spec := s.spec()
-		s.board.Hold(name, d.CmdArgs[1].Key, spec)
+		s.board.ReserveLeaving(name, d.CmdArgs[1].Key, spec)
 		s.tasks = append(s.tasks, schedule.Evictable{Held: schedule.Held{Node: name, Spec: spec, Leaving: true}, Service: d.CmdArgs[1].Key})
 	case "priority":
 		e := schedule.Evictable{Serves: !d.HasArg("idle"), Spare: s.number("spare")}

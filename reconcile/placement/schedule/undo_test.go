@@ -43,7 +43,7 @@ func TestKeptBoardIsAsANewOne(t *testing.T) {
 		take := func(b *schedule.Board, x task) {
 			b.Have(x.node, x.spec, 1)
 			if x.leaving {
-				b.Hold(x.node, x.service, x.spec)
+				b.ReserveLeaving(x.node, x.service, x.spec)
 			} else {
 				b.Take(x.node, x.service, x.spec)
 			}
@@ -82,7 +82,7 @@ func TestKeptBoardIsAsANewOne(t *testing.T) {
 					}
 				default:
 					if kept.Place(schedule.Ask{Service: x.service, Spec: x.spec}); x.leaving {
-						kept.Hold(x.node, x.service, x.spec)
+						kept.ReserveLeaving(x.node, x.service, x.spec)
 					} else {
 						kept.Take(x.node, x.service, x.spec)
 					}

@@ -1,4 +1,4 @@
-package vault
+package sealedvalues
 
 import (
 	"context"
@@ -14,37 +14,37 @@ import (
 
 // SealBundle stores the secret values of a bundle and returns a copy that refers to them by keyed
 // hash. It skips stacks that another source owns, because admission rejects them.
-func (vt *Vault) SealBundle(
+func (store *Store) SealBundle(
 	ctx context.Context, leader control.State, source string, b *manifest.Bundle,
 ) (*manifest.Bundle, error) {
 	return withRefs(b, func(st *manifest.Stack, sec manifest.Secret) (string, error) {
-		if e, ok := vt.View().Stacks.Get(st.Name); ok && e.Value.Source != source && !e.Value.Removing {
+		if e, ok := store.View().Stacks.Get(st.Name); ok && e.Value.Source != source && !e.Value.Removing {
 			return "", nil
 		}
-		scope, _ := team.SecretScopes.Get(vt.View(), sec.Name)
+		scope, _ := team.SecretScopes.Get(store.View(), sec.Name)
 		if !sec.External && !scope.Value.Contains(team.Scope{Source: source, Stack: st.Name}) {
 			return "", nil // admission blocks the stack, which must not overwrite the value
 		}
 		if rest, ok := strings.CutPrefix(sec.Name, manifest.SealedPrefix); ok && !strings.HasPrefix(rest, st.Name+"/") {
 			return "", fmt.Errorf("the secret does not belong to stack %s", st.Name)
 		}
-		if sec.Name == manifest.RememberedName(st.Name) && awaitsApproval(vt.View(), source, st.Name, b) {
-			return vt.ValueRef(ctx, st.Name, sec.Name, st.SecretValues[sec.Name])
+		if sec.Name == manifest.RememberedName(st.Name) && awaitsApproval(store.View(), source, st.Name, b) {
+			return store.ValueRef(ctx, st.Name, sec.Name, st.SecretValues[sec.Name])
 		}
-		return vt.sealStackSecret(ctx, leader, source, st, sec)
+		return store.sealStackSecret(ctx, leader, source, st, sec)
 	})
 }
 
-// PreviewBundle is like [Vault.SealBundle] but stores nothing. A secret that has no value in the
+// PreviewBundle is like [Store.SealBundle] but stores nothing. A secret that has no value in the
 // bundle keeps its stored reference.
-func (vt *Vault) PreviewBundle(ctx context.Context, v *state.View, b *manifest.Bundle) (*manifest.Bundle, error) {
+func (store *Store) PreviewBundle(ctx context.Context, v *state.View, b *manifest.Bundle) (*manifest.Bundle, error) {
 	return withRefs(b, func(st *manifest.Stack, sec manifest.Secret) (string, error) {
 		value, supplied := st.SecretValues[sec.Name]
 		if sec.External || !supplied {
 			have, _ := v.Secrets.Get(sec.Name)
 			return have.Value.Ref, nil
 		}
-		return vt.refOfRendered(ctx, v, st.Name, sec.Name, value, state.LeasedPathsIn(b.Source, st.Name, value))
+		return store.refOfRendered(ctx, v, st.Name, sec.Name, value, state.LeasedPathsIn(b.Source, st.Name, value))
 	})
 }
 
@@ -86,40 +86,40 @@ func withRefs(
 }
 
 // sealStackSecret returns a secret's reference, first storing the value if the revision changed it.
-func (vt *Vault) sealStackSecret(
+func (store *Store) sealStackSecret(
 	ctx context.Context, leader control.State, source string, st *manifest.Stack, sec manifest.Secret,
 ) (string, error) {
-	have, known := vt.View().Secrets.Get(sec.Name)
+	have, known := store.View().Secrets.Get(sec.Name)
 	value, supplied := st.SecretValues[sec.Name]
 	if sec.External || !supplied {
 		if known && have.Value.Stack == st.Name { // no longer in Git, so users may set it
-			return have.Value.Ref, vt.setOwner(ctx, leader, sec.Name, have, "")
+			return have.Value.Ref, store.setOwner(ctx, leader, sec.Name, have, "")
 		}
 		return have.Value.Ref, nil
 	}
 	leased := state.LeasedPathsIn(source, st.Name, value)
-	ref, err := vt.refOfRendered(ctx, vt.View(), st.Name, sec.Name, value, leased)
+	ref, err := store.refOfRendered(ctx, store.View(), st.Name, sec.Name, value, leased)
 	if err != nil {
 		return "", err
 	}
 	hasMarkers := len(leased)+len(have.Value.Leased) > 0 // the reference may then be that of another spelling
-	if known && have.Value.Ref == ref && (!hasMarkers || vt.holds(have.Value, value, leased)) {
+	if known && have.Value.Ref == ref && (!hasMarkers || store.holds(have.Value, value, leased)) {
 		if sec.Name == manifest.RememberedName(st.Name) {
-			return ref, vt.updateMemory(ctx, st.Name, have, value)
+			return ref, store.updateMemory(ctx, st.Name, have, value)
 		}
-		return ref, vt.setOwner(ctx, leader, sec.Name, have, st.Name)
+		return ref, store.setOwner(ctx, leader, sec.Name, have, st.Name)
 	}
-	return ref, vt.Put(ctx, Write{Name: sec.Name, Stack: st.Name, Value: value, Ref: ref, Leased: leased, Actor: "leader"})
+	return ref, store.Put(ctx, Write{Name: sec.Name, Stack: st.Name, Value: value, Ref: ref, Leased: leased, Actor: "leader"})
 }
 
 // setOwner records which stack supplies a secret. Users may set a secret that has no owner.
-func (vt *Vault) setOwner(
+func (store *Store) setOwner(
 	ctx context.Context, leader control.State, name string, e state.Entry[state.Secret], stack string,
 ) error {
 	if e.Value.Stack == stack {
 		return nil
 	}
-	e.Value.Stack, e.Value.SetAt = stack, preservedSetTime(vt.View(), e)
+	e.Value.Stack, e.Value.SetAt = stack, preservedSetTime(store.View(), e)
 	_, err := leader.Propose(ctx, state.Command{
 		Actor: "leader",
 		Items: []state.Item{{state.Put(name, e.Version, e.Value)}},

@@ -1,11 +1,11 @@
-// Package vault seals values into the replicated state and decides which nodes can open them.
+// Package sealedvalues seals values into the replicated state and decides which nodes can open them.
 //
 // Servers are recipients of every secret, because any server may become the leader and must then
 // seal for others. A worker is a recipient of the gossip keys, of registry logins and of the
 // secrets that its tasks use. It gains access together with a task, and loses it at the first
 // garbage collection after the last such task is gone. A restricted worker gets registry logins the
 // same way: only for the images of its tasks.
-package vault
+package sealedvalues
 
 import (
 	"context"
@@ -29,30 +29,30 @@ const (
 	GossipKeys    = ClusterPrefix + "gossip" // gossip keyring, for all nodes
 )
 
-// Config identifies the node that a [Vault] acts for.
+// Config identifies the node that a [Store] acts for.
 type Config struct {
 	ID     string
 	Key    *seal.Key
 	Logger *slog.Logger
 }
 
-// Vault reads and writes secrets with one node's key. It is safe for concurrent use.
-type Vault struct {
+// Store reads and writes secrets with one node's key. It is safe for concurrent use.
+type Store struct {
 	control.State
 	Stores StoreReader // may be nil; set before the node runs
 	cfg    Config
 	hasher atomic.Pointer[seal.Hasher] // opened on first use; the hash key never changes
 }
 
-// New returns the vault of a node.
-func New(s control.State, cfg Config) *Vault { return &Vault{State: s, cfg: cfg} }
+// New returns the store of a node.
+func New(s control.State, cfg Config) *Store { return &Store{State: s, cfg: cfg} }
 
 // Write is a plaintext value to be stored.
 type Write struct {
 	Name     string
 	Stack    string // the stack whose revision supplies the value; empty if a user set it
 	Value    []byte
-	Ref      string   // see [Vault.Ref]
+	Ref      string   // see [Store.Ref]
 	Leased   []string // see [state.Secret.Leased]
 	IsCanary bool     // see [state.Secret.IsCanary]
 	Actor    string
@@ -62,34 +62,34 @@ type Write struct {
 
 // Put seals a value to its recipients and commits it. The previous value is kept for tasks that
 // still use it or may roll back to it.
-func (vt *Vault) Put(ctx context.Context, s Write) error {
-	sealed, err := seal.Seal(s.Name, s.Value, vt.Recipients(s.Name))
+func (store *Store) Put(ctx context.Context, s Write) error {
+	sealed, err := seal.Seal(s.Name, s.Value, store.Recipients(s.Name))
 	if err != nil {
 		return err
 	}
-	sealed.Ref, sealed.Stack, sealed.SetAt, sealed.Leased = s.Ref, s.Stack, vt.setTime(), s.Leased
+	sealed.Ref, sealed.Stack, sealed.SetAt, sealed.Leased = s.Ref, s.Stack, store.setTime(), s.Leased
 	sealed.IsCanary = s.IsCanary
-	if old, ok := vt.View().Secrets.Get(s.Name); ok && old.Value.Ref != "" && old.Value.Ref != s.Ref {
+	if old, ok := store.View().Secrets.Get(s.Name); ok && old.Value.Ref != "" && old.Value.Ref != s.Ref {
 		// A log entry has room for only one value.
 		former := state.Item{state.Set(state.FormerSecret(s.Name, old.Value.Ref), old.Value)}
-		if _, err := vt.Propose(ctx, state.Command{Actor: s.Actor, Items: []state.Item{former}}); err != nil {
+		if _, err := store.Propose(ctx, state.Command{Actor: s.Actor, Items: []state.Item{former}}); err != nil {
 			return err
 		}
 	}
 	item := state.Item{state.Set(s.Name, sealed)}
 	if s.Event != nil {
-		item = append(item, state.Set(state.EventKey(vt.Now().Log, 0), *s.Event))
+		item = append(item, state.Set(state.EventKey(store.Now().Log, 0), *s.Event))
 	}
-	_, err = vt.Propose(ctx, state.Command{Request: s.Request, Actor: s.Actor, Items: []state.Item{item}})
+	_, err = store.Propose(ctx, state.Command{Request: s.Request, Actor: s.Actor, Items: []state.Item{item}})
 	return err
 }
 
 // EnsureHashKey creates the key for secret references if the cluster has none.
-func (vt *Vault) EnsureHashKey(ctx context.Context, leader control.State) error {
-	if _, ok := vt.View().Secrets.Get(seal.HashKeyName); ok {
+func (store *Store) EnsureHashKey(ctx context.Context, leader control.State) error {
+	if _, ok := store.View().Secrets.Get(seal.HashKeyName); ok {
 		return nil
 	}
-	sealed, err := seal.NewHasher().Secret(vt.Recipients(seal.HashKeyName))
+	sealed, err := seal.NewHasher().Secret(store.Recipients(seal.HashKeyName))
 	if err != nil {
 		return err
 	}
@@ -104,37 +104,37 @@ func (vt *Vault) EnsureHashKey(ctx context.Context, leader control.State) error 
 const hashKeyTimeout = 10 * time.Second
 
 // Ref returns the keyed hash of a secret's value. In a new cluster it waits for the hash key.
-func (vt *Vault) Ref(ctx context.Context, name string, value []byte) (string, error) {
-	if h := vt.hasher.Load(); h != nil {
+func (store *Store) Ref(ctx context.Context, name string, value []byte) (string, error) {
+	if h := store.hasher.Load(); h != nil {
 		return h.Ref(name, value), nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, hashKeyTimeout)
 	defer cancel()
-	view := vt.View()
+	view := store.View()
 	e, ok := view.Secrets.Get(seal.HashKeyName)
 	for ; !ok; e, ok = view.Secrets.Get(seal.HashKeyName) {
 		select {
 		case <-ctx.Done():
 			return "", errors.New("the cluster's secret hash key does not exist yet; wait for a leader and try again")
-		case <-vt.Changed(view.Index):
-			view = vt.View()
+		case <-store.Changed(view.Index):
+			view = store.View()
 		}
 	}
-	h, err := seal.OpenHasher(e.Value, vt.cfg.Key, vt.cfg.ID)
+	h, err := seal.OpenHasher(e.Value, store.cfg.Key, store.cfg.ID)
 	if err != nil {
 		return "", err
 	}
-	vt.hasher.Store(h)
+	store.hasher.Store(h)
 	return h.Ref(name, value), nil
 }
 
 // OpenJSON unseals a secret by name and decodes it.
-func (vt *Vault) OpenJSON(secret string, into any) error {
-	e, ok := vt.View().Secrets.Get(secret)
+func (store *Store) OpenJSON(secret string, into any) error {
+	e, ok := store.View().Secrets.Get(secret)
 	if !ok {
 		return fmt.Errorf("secret %s does not exist", secret)
 	}
-	b, err := vt.cfg.Key.Open(e.Value, vt.cfg.ID)
+	b, err := store.cfg.Key.Open(e.Value, store.cfg.ID)
 	if err != nil {
 		return err
 	}
@@ -143,14 +143,14 @@ func (vt *Vault) OpenJSON(secret string, into any) error {
 }
 
 // Open unseals a secret. The caller owns the bytes.
-func (vt *Vault) Open(s state.Secret) ([]byte, error) { return vt.cfg.Key.Open(s, vt.cfg.ID) }
+func (store *Store) Open(s state.Secret) ([]byte, error) { return store.cfg.Key.Open(s, store.cfg.ID) }
 
 // setTime returns SetAt for a new value.
-func (vt *Vault) setTime() time.Time {
-	if vt.View().Format < state.SecretSetAtFormat {
+func (store *Store) setTime() time.Time {
+	if store.View().Format < state.SecretSetAtFormat {
 		return time.Time{}
 	}
-	return vt.Now().Log
+	return store.Now().Log
 }
 
 // preservedSetTime returns SetAt for rewriting an entry without changing its value.

@@ -1,4 +1,4 @@
-package backup
+package statearchive
 
 import (
 	"archive/tar"

@@ -1,4 +1,4 @@
-package vault
+package sealedvalues
 
 import (
 	"bytes"
@@ -14,11 +14,11 @@ import (
 const usersPrefix = ".stores/users/"
 
 // SealLease seals the values of a new lease to the servers and to the workers whose tasks use its path.
-func (vt *Vault) SealLease(name, path string, set manifest.VariableSet) (state.Secret, error) {
+func (store *Store) SealLease(name, path string, set manifest.VariableSet) (state.Secret, error) {
 	data := manifest.Canonical(set)
 	defer clear(data)
-	sealed, err := seal.Seal(name, data, vt.Recipients(usersPrefix+path))
-	sealed.SetAt = vt.setTime()
+	sealed, err := seal.Seal(name, data, store.Recipients(usersPrefix+path))
+	sealed.SetAt = store.setTime()
 	return sealed, err
 }
 
@@ -36,10 +36,10 @@ func leaseKeys(v *state.View, s *state.Secret) (keys []string) {
 // refOfRendered returns the reference for a value that a revision supplies. A secret from before log format 7 has a
 // reference to the credentials that it once held. It keeps that while it gives tasks the same content, so that an
 // upgrade replaces none.
-func (vt *Vault) refOfRendered(
+func (store *Store) refOfRendered(
 	ctx context.Context, v *state.View, stack, name string, value []byte, leased []string,
 ) (string, error) {
-	ref, err := vt.ValueRef(ctx, stack, name, value)
+	ref, err := store.ValueRef(ctx, stack, name, value)
 	current, _ := v.Secrets.Get(name)
 	if err != nil || current.Value.Ref == ref || len(leased)+len(current.Value.Leased) == 0 {
 		return ref, err
@@ -48,13 +48,13 @@ func (vt *Vault) refOfRendered(
 	for _, e := range v.Secrets.Below(state.FormerSecret(name, "")) {
 		stored = append(stored, e.Value)
 	}
-	want, fillErr := v.FillLeased(value, leased, vt.Open)
+	want, fillErr := v.FillLeased(value, leased, store.Open)
 	defer clear(want)
 	for _, s := range stored {
-		if vt.holds(s, value, leased) {
+		if store.holds(s, value, leased) {
 			return s.Ref, nil
 		}
-		have, err := v.OpenFilled(s, vt.Open)
+		have, err := v.OpenFilled(s, store.Open)
 		isSame := fillErr == nil && err == nil && bytes.Equal(have, want)
 		if clear(have); isSame {
 			return s.Ref, nil
@@ -64,14 +64,14 @@ func (vt *Vault) refOfRendered(
 }
 
 // holds reports whether a secret has exactly this value and these paths.
-func (vt *Vault) holds(s state.Secret, value []byte, leased []string) bool {
-	data, err := vt.Open(s)
+func (store *Store) holds(s state.Secret, value []byte, leased []string) bool {
+	data, err := store.Open(s)
 	defer clear(data)
 	return err == nil && bytes.Equal(data, value) && slices.Equal(s.Leased, leased)
 }
 
 // Rewrite returns a secret with another value, but the same reference and recipients.
-func (vt *Vault) Rewrite(v *state.View, e state.Entry[state.Secret], value []byte) (state.Secret, error) {
+func (store *Store) Rewrite(v *state.View, e state.Entry[state.Secret], value []byte) (state.Secret, error) {
 	to := map[string]string{}
 	for id, node := range v.Nodes.All() {
 		if e.Value.Keys[id] != nil {

@@ -1,4 +1,4 @@
-package vault
+package sealedvalues
 
 import (
 	"bytes"
@@ -37,9 +37,9 @@ func QueuedEdits(v *state.View) (out []QueuedEdit) {
 }
 
 // QueueEdit returns the change that has the next rendering of a stack apply an edit.
-func (vt *Vault) QueueEdit(source, stack string, edit manifest.GeneratedEdit) (state.Change, error) {
-	id := fmt.Sprintf("%020d", vt.Now().Log.UnixNano())
-	sealed, err := vt.SealJSON(EditsOf(source, stack)+id, edit)
+func (store *Store) QueueEdit(source, stack string, edit manifest.GeneratedEdit) (state.Change, error) {
+	id := fmt.Sprintf("%020d", store.Now().Log.UnixNano())
+	sealed, err := store.SealJSON(EditsOf(source, stack)+id, edit)
 	return state.Put(sealed.Name, 0, sealed), err
 }
 
@@ -63,17 +63,17 @@ func RememberedStacks(v *state.View) (stacks []string) {
 }
 
 // Memory unseals the memory of a stack, which is empty if there is none.
-func (vt *Vault) Memory(v *state.View, stack string) (*manifest.GeneratedMemory, error) {
+func (store *Store) Memory(v *state.View, stack string) (*manifest.GeneratedMemory, error) {
 	m := &manifest.GeneratedMemory{}
 	if e, ok := v.Secrets.Get(manifest.RememberedName(stack)); ok {
-		return m, vt.Decode(e.Value, m)
+		return m, store.Decode(e.Value, m)
 	}
 	return m, nil
 }
 
 // generatedValues unseals the memories and edits of one source. A preview has its own, and no data worth an approval.
-func (vt *Vault) generatedValues(source string) (out manifest.GeneratedValues, err error) {
-	v := vt.View()
+func (store *Store) generatedValues(source string) (out manifest.GeneratedValues, err error) {
+	v := store.View()
 	_, number, isPreview := strings.Cut(source, "#")
 	out.Memories, out.Edits, out.Data = map[string][]byte{}, map[string]map[string][]byte{}, map[string]bool{}
 	for _, stack := range RememberedStacks(v) {
@@ -84,7 +84,7 @@ func (vt *Vault) generatedValues(source string) (out manifest.GeneratedValues, e
 		if isPreview {
 			stack = strings.TrimSuffix(stack, "-pr-"+number)
 		}
-		if out.Memories[stack], err = vt.Open(sealed); err != nil {
+		if out.Memories[stack], err = store.Open(sealed); err != nil {
 			return out, fmt.Errorf("read the generated values of stack %s: %w", stack, err)
 		}
 	}
@@ -95,7 +95,7 @@ func (vt *Vault) generatedValues(source string) (out manifest.GeneratedValues, e
 		if out.Edits[e.Stack] == nil {
 			out.Edits[e.Stack] = map[string][]byte{}
 		}
-		if out.Edits[e.Stack][e.ID], err = vt.Open(e.Value); err != nil {
+		if out.Edits[e.Stack][e.ID], err = store.Open(e.Value); err != nil {
 			return out, fmt.Errorf("read the generated values of stack %s: %w", e.Stack, err)
 		}
 	}
@@ -113,11 +113,11 @@ func (vt *Vault) generatedValues(source string) (out manifest.GeneratedValues, e
 }
 
 // ValueRef returns the reference of a value that a revision supplies. What a memory only describes does not count.
-func (vt *Vault) ValueRef(ctx context.Context, stack, name string, value []byte) (string, error) {
+func (store *Store) ValueRef(ctx context.Context, stack, name string, value []byte) (string, error) {
 	if name == manifest.RememberedName(stack) {
 		value = manifest.MemoryEssence(value)
 	}
-	return vt.Ref(ctx, name, value)
+	return store.Ref(ctx, name, value)
 }
 
 // awaitsApproval reports whether a stack would use data with other generated values, and nobody has approved that.
@@ -139,16 +139,16 @@ func isApprovedAsShown(s *state.Stack) bool {
 }
 
 // updateMemory stores a memory whose reference is unchanged. SetAt remains the time of the last change of a value.
-func (vt *Vault) updateMemory(ctx context.Context, stack string, have state.Entry[state.Secret], value []byte) error {
-	if stored, err := vt.Open(have.Value); err != nil || bytes.Equal(stored, value) && have.Value.Stack == stack {
+func (store *Store) updateMemory(ctx context.Context, stack string, have state.Entry[state.Secret], value []byte) error {
+	if stored, err := store.Open(have.Value); err != nil || bytes.Equal(stored, value) && have.Value.Stack == stack {
 		return err
 	}
-	sealed, err := seal.Seal(have.Value.Name, value, vt.Recipients(have.Value.Name))
+	sealed, err := seal.Seal(have.Value.Name, value, store.Recipients(have.Value.Name))
 	if err != nil {
 		return err
 	}
-	sealed.Ref, sealed.Stack, sealed.SetAt = have.Value.Ref, stack, preservedSetTime(vt.View(), have)
-	_, err = vt.Propose(ctx, state.Command{Actor: "leader", Items: []state.Item{{state.Set(sealed.Name, sealed)}}})
+	sealed.Ref, sealed.Stack, sealed.SetAt = have.Value.Ref, stack, preservedSetTime(store.View(), have)
+	_, err = store.Propose(ctx, state.Command{Actor: "leader", Items: []state.Item{{state.Set(sealed.Name, sealed)}}})
 	return err
 }
 

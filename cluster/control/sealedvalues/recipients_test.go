@@ -1,4 +1,4 @@
-package vault
+package sealedvalues
 
 import (
 	"log/slog"
@@ -19,7 +19,7 @@ type secrets struct {
 	t     *testing.T
 	state *state.State
 	keys  map[string]*seal.Key
-	vault *Vault
+	store *Store
 }
 
 func newSecrets(t *testing.T) *secrets {
@@ -32,7 +32,7 @@ func newSecrets(t *testing.T) *secrets {
 		s.keys[id] = key
 		s.put(state.Item{state.Put(id, 0, state.Node{Name: id, Role: role, SealKey: key.Public()})})
 	}
-	s.vault = New(nil, Config{ID: "a", Key: s.keys["a"], Logger: slog.New(slog.DiscardHandler)})
+	s.store = New(nil, Config{ID: "a", Key: s.keys["a"], Logger: slog.New(slog.DiscardHandler)})
 	for _, name := range []string{"db", "mail"} {
 		sealed, err := seal.Seal(name, []byte("of "+name), indexRecipients(s.state.View()).of(name))
 		if err != nil {
@@ -79,7 +79,7 @@ func TestWorkersReadWhatTheirTasksUse(t *testing.T) {
 
 	first := s.task("c", 1)
 	planned := plan.Plan{Items: []state.Item{{state.Put(first.ID, 0, first)}}}
-	s.vault.GrantForPlan(&planned, s.state.View())
+	s.store.GrantForPlan(&planned, s.state.View())
 	if len(planned.Items) != 2 {
 		t.Fatalf("the plan has %d items: %+v", len(planned.Items), planned.Items)
 	}
@@ -87,27 +87,27 @@ func TestWorkersReadWhatTheirTasksUse(t *testing.T) {
 	s.reads("db", "a b c")
 	s.put(planned.Items[1])
 	again := plan.Plan{Items: planned.Items[1:]}
-	if s.vault.GrantForPlan(&again, s.state.View()); len(again.Items) != 1 {
+	if s.store.GrantForPlan(&again, s.state.View()); len(again.Items) != 1 {
 		t.Errorf("what c reads is sealed to it again: %+v", again.Items)
 	}
 
 	// One that came without, as when the secret was changed in the same moment, is noticed.
 	seen := s.state.View().Index
-	if s.vault.HasMissingRecipient(s.state.View(), seen) {
+	if s.store.HasMissingRecipient(s.state.View(), seen) {
 		t.Error("all can be read")
 	}
 	second := s.task("d", 2)
 	s.put(state.Item{state.Put(second.ID, 0, second)})
-	if !s.vault.HasMissingRecipient(s.state.View(), 0) {
+	if !s.store.HasMissingRecipient(s.state.View(), 0) {
 		t.Error("d can't read what its task uses, and nobody says so")
 	}
-	items, err := s.vault.Reseal(s.state.View(), false)
+	items, err := s.store.Reseal(s.state.View(), false)
 	if err != nil {
 		t.Fatal(err)
 	}
 	s.put(items...)
 	s.reads("db", "a b c d")
-	if s.vault.HasMissingRecipient(s.state.View(), 0) {
+	if s.store.HasMissingRecipient(s.state.View(), 0) {
 		t.Error("all can be read by now")
 	}
 
@@ -115,7 +115,7 @@ func TestWorkersReadWhatTheirTasksUse(t *testing.T) {
 	e, _ := s.state.View().Tasks.Get(first.ID)
 	s.put(state.Item{state.Delete[state.Task](first.ID, e.Version)})
 	for _, exactly := range []bool{false, true} {
-		if items, err = s.vault.Reseal(s.state.View(), exactly); err != nil {
+		if items, err = s.store.Reseal(s.state.View(), exactly); err != nil {
 			t.Fatal(err)
 		}
 		if exactly != (len(items) > 0) {
@@ -128,7 +128,7 @@ func TestWorkersReadWhatTheirTasksUse(t *testing.T) {
 	// A node that was removed loses all, at once.
 	n, _ := s.state.View().Nodes.Get("b")
 	s.put(state.Item{state.Delete[state.Node]("b", n.Version)})
-	if items, err = s.vault.Reseal(s.state.View(), false); err != nil {
+	if items, err = s.store.Reseal(s.state.View(), false); err != nil {
 		t.Fatal(err)
 	}
 	s.put(items...)
@@ -145,7 +145,7 @@ func TestSecretThatCanNotBeSealed(t *testing.T) {
 	s.put(state.Item{state.Put("db", e.Version, e.Value)})
 	task := s.task("c", 1)
 	plan := plan.Plan{Items: []state.Item{{state.Put(task.ID, 0, task)}}}
-	if s.vault.GrantForPlan(&plan, s.state.View()); len(plan.Items) != 1 {
+	if s.store.GrantForPlan(&plan, s.state.View()); len(plan.Items) != 1 {
 		t.Errorf("the plan: %+v", plan.Items)
 	}
 }

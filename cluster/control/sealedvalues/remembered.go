@@ -1,4 +1,4 @@
-package vault
+package sealedvalues
 
 import (
 	"strings"
@@ -7,8 +7,8 @@ import (
 )
 
 // remembered returns what the latest rendering of a source's stack has kept, or nil. A preview has its own.
-func (vt *Vault) remembered(source, stack string) ([]byte, error) {
-	v := vt.View()
+func (store *Store) remembered(source, stack string) ([]byte, error) {
+	v := store.View()
 	if _, number, isPreview := strings.Cut(source, "#"); isPreview {
 		stack += "-pr-" + number
 	}
@@ -16,5 +16,5 @@ func (vt *Vault) remembered(source, stack string) ([]byte, error) {
 	if owner := v.Stacks.Ref(stack); !ok || owner != nil && owner.Value.Source != source && !owner.Value.Removing {
 		return nil, nil
 	}
-	return vt.Open(e.Value)
+	return store.Open(e.Value)
 }

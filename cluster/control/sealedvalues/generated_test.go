@@ -1,4 +1,4 @@
-package vault
+package sealedvalues
 
 import (
 	"strings"
@@ -31,9 +31,9 @@ func TestGeneratedValuesStayWithTheirSource(t *testing.T) {
 			s.put(state.Item{state.Put(stack, 0, state.Stack{Name: stack, Source: source})})
 		}
 	}
-	s.vault.State = fixedView{view: s.state.View()}
+	s.store.State = fixedView{view: s.state.View()}
 	for source, want := range map[string]string{"shop": "cache=cache db=db", "blog": "wiki=wiki", "shop#7": "db=db-pr-7"} {
-		values, err := s.vault.generatedValues(source)
+		values, err := s.store.generatedValues(source)
 		var got []string
 		for _, stack := range state.Keys(values.Memories) {
 			got = append(got, stack+"="+string(values.Memories[stack]))

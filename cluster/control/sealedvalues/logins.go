@@ -1,4 +1,4 @@
-package vault
+package sealedvalues
 
 import (
 	"cmp"
@@ -21,59 +21,59 @@ type login struct {
 
 // Login returns a registry's login in the format of Docker's config.json, or nil if there is none.
 // The caller owns the bytes.
-func (vt *Vault) Login(registry string) ([]byte, error) {
-	e, ok := vt.View().Secrets.Get(api.LoginPrefix + registry)
+func (store *Store) Login(registry string) ([]byte, error) {
+	e, ok := store.View().Secrets.Get(api.LoginPrefix + registry)
 	if !ok {
 		return nil, nil
 	}
-	return vt.cfg.Key.Open(e.Value, vt.cfg.ID)
+	return store.cfg.Key.Open(e.Value, store.cfg.ID)
 }
 
 // SealLogin seals a registry login. Without a user, the password is an identity token.
-func (vt *Vault) SealLogin(registry string, scope team.Scope, user string, password []byte) (state.Secret, error) {
+func (store *Store) SealLogin(registry string, scope team.Scope, user string, password []byte) (state.Secret, error) {
 	entry := login{Username: user, Password: string(password)}
 	if user == "" {
 		entry = login{IdentityToken: string(password)}
 	}
 	name := scope.Key(api.LoginPrefix + registry)
-	return vt.SealJSON(name, map[string]map[string]login{"auths": {registry: entry}})
+	return store.SealJSON(name, map[string]map[string]login{"auths": {registry: entry}})
 }
 
 // SealJSON encodes credentials and seals them to the recipients of name. It stores nothing.
-func (vt *Vault) SealJSON(name string, value any) (state.Secret, error) {
+func (store *Store) SealJSON(name string, value any) (state.Secret, error) {
 	b, err := json.Marshal(value)
 	if err != nil {
 		return state.Secret{}, err
 	}
 	defer clear(b)
-	sealed, err := seal.Seal(name, b, vt.Recipients(name))
-	sealed.SetAt = vt.setTime()
+	sealed, err := seal.Seal(name, b, store.Recipients(name))
+	sealed.SetAt = store.setTime()
 	return sealed, err
 }
 
 // LoginFor returns the login that a source, or one of its stacks, may use for a registry: the stack's own, else the
 // source's, else the cluster's. stack may be empty, and a preview uses the logins of its parent. An empty username with
 // a password is an identity token, and both are empty if there is no login.
-func (vt *Vault) LoginFor(source, stack, registry string) (username, password string, err error) {
-	secret, _, ok := FindLogin(vt.View(), registry, team.Scope{Source: source, Stack: stack})
+func (store *Store) LoginFor(source, stack, registry string) (username, password string, err error) {
+	secret, _, ok := FindLogin(store.View(), registry, team.Scope{Source: source, Stack: stack})
 	if !ok {
 		return "", "", nil
 	}
 	var config map[string]map[string]login
-	err = vt.Decode(secret, &config)
+	err = store.Decode(secret, &config)
 	for _, entry := range config["auths"] { // there is one
 		username, password = entry.Username, cmp.Or(entry.Password, entry.IdentityToken)
 	}
 	return username, password, err
 }
 
-// ScopedLogin is like [Vault.Login] for the login that only a source or stack has.
-func (vt *Vault) ScopedLogin(registry string, user team.Scope) ([]byte, error) {
-	secret, scope, _ := FindLogin(vt.View(), registry, user)
+// ScopedLogin is like [Store.Login] for the login that only a source or stack has.
+func (store *Store) ScopedLogin(registry string, user team.Scope) ([]byte, error) {
+	secret, scope, _ := FindLogin(store.View(), registry, user)
 	if scope == (team.Scope{}) {
 		return nil, nil
 	}
-	return vt.Open(secret)
+	return store.Open(secret)
 }
 
 // FindLogin returns the sealed login with the narrowest scope that contains a user, and that scope.

@@ -1,4 +1,4 @@
-package vault
+package sealedvalues
 
 import (
 	"cmp"
@@ -63,12 +63,12 @@ func ValuesVersion(v *state.View, source string) string {
 }
 
 // Values unseals what a source is rendered with.
-func (vt *Vault) Values(v *state.View, source string) (*manifest.Values, error) {
-	out := &manifest.Values{Deployed: func() []manifest.DeployedStack { return deployedFor(vt.View(), source) }}
-	out.Remembered = func(stack string) ([]byte, error) { return vt.remembered(source, stack) }
-	out.Generated = func() (manifest.GeneratedValues, error) { return vt.generatedValues(source) }
+func (store *Store) Values(v *state.View, source string) (*manifest.Values, error) {
+	out := &manifest.Values{Deployed: func() []manifest.DeployedStack { return deployedFor(store.View(), source) }}
+	out.Remembered = func(stack string) ([]byte, error) { return store.remembered(source, stack) }
+	out.Generated = func() (manifest.GeneratedValues, error) { return store.generatedValues(source) }
 	out.Login = func(registry string) (user, password string) {
-		user, password, _ = vt.LoginFor(source, "", registry) // without it, the registry reports that one is needed
+		user, password, _ = store.LoginFor(source, "", registry) // without it, the registry reports that one is needed
 		return user, password
 	}
 	if src, _ := v.Sources.Get(source); src.Value.Accepted.Commit != "" { // otherwise the record is of a removed source
@@ -79,11 +79,11 @@ func (vt *Vault) Values(v *state.View, source string) (*manifest.Values, error) 
 		var err error
 		if strings.HasPrefix(s.Name, SOPSPrefix) {
 			var key string
-			err = vt.Decode(s, &key)
+			err = store.Decode(s, &key)
 			out.AgeKeys = append(out.AgeKeys, key)
 		} else {
 			var set manifest.VariableSet
-			err = vt.Decode(s, &set)
+			err = store.Decode(s, &set)
 			out.Sets = append(out.Sets, set)
 		}
 		if err != nil {
@@ -94,8 +94,8 @@ func (vt *Vault) Values(v *state.View, source string) (*manifest.Values, error) 
 }
 
 // Decode unseals a secret that holds JSON. Its errors do not quote the content.
-func (vt *Vault) Decode(s state.Secret, into any) error {
-	data, err := vt.Open(s)
+func (store *Store) Decode(s state.Secret, into any) error {
+	data, err := store.Open(s)
 	if err != nil {
 		return err
 	}

@@ -1,4 +1,4 @@
-package vault
+package sealedvalues
 
 import (
 	"encoding/json"
@@ -109,15 +109,15 @@ func (r recipientIndex) of(name string) map[string]string {
 }
 
 // Recipients returns the public keys of a secret's current recipients by node ID.
-func (vt *Vault) Recipients(name string) map[string]string {
-	return indexRecipients(vt.View()).of(name)
+func (store *Store) Recipients(name string) map[string]string {
+	return indexRecipients(store.View()).of(name)
 }
 
 // Reseal returns the changes that add missing recipients and drop removed nodes. With prune, it
 // also drops workers that no longer use a secret; that is done only occasionally, because a
 // replacement task may be about to need it. An error concerns single secrets and leaves the
 // returned changes valid.
-func (vt *Vault) Reseal(v *state.View, prune bool) ([]state.Item, error) {
+func (store *Store) Reseal(v *state.View, prune bool) ([]state.Item, error) {
 	r := indexRecipients(v)
 	var items []state.Item
 	var errs []error
@@ -128,7 +128,7 @@ func (vt *Vault) Reseal(v *state.View, prune bool) ([]state.Item, error) {
 				to[id] = node.SealKey
 			}
 		}
-		item, err := vt.sealTo(v, name, to)
+		item, err := store.sealTo(v, name, to)
 		errs = append(errs, err)
 		if item != nil {
 			items = append(items, item)
@@ -139,7 +139,7 @@ func (vt *Vault) Reseal(v *state.View, prune bool) ([]state.Item, error) {
 
 // sealTo returns the change that gives a secret exactly these recipients, or nil if it has them.
 // Existing wrapped keys are reused, so the cost of a join does not grow with the cluster.
-func (vt *Vault) sealTo(v *state.View, name string, to map[string]string) (state.Item, error) {
+func (store *Store) sealTo(v *state.View, name string, to map[string]string) (state.Item, error) {
 	e, ok := v.Secrets.Get(name)
 	keys, missing := map[string][]byte{}, map[string]string{}
 	for id, public := range to {
@@ -155,7 +155,7 @@ func (vt *Vault) sealTo(v *state.View, name string, to map[string]string) (state
 	next := e.Value
 	if len(missing) > 0 {
 		var err error
-		if next, err = vt.cfg.Key.Rewrap(e.Value, vt.cfg.ID, missing); err != nil {
+		if next, err = store.cfg.Key.Rewrap(e.Value, store.cfg.ID, missing); err != nil {
 			return nil, err
 		}
 		maps.Copy(keys, next.Keys)
@@ -165,7 +165,7 @@ func (vt *Vault) sealTo(v *state.View, name string, to map[string]string) (state
 }
 
 // grantToTasks returns the changes that let workers open the secrets of the given tasks.
-func (vt *Vault) grantToTasks(v *state.View, tasks []state.Task) ([]state.Item, error) {
+func (store *Store) grantToTasks(v *state.View, tasks []state.Task) ([]state.Item, error) {
 	var items []state.Item
 	var errs []error
 	missing := map[string]map[string]bool{}
@@ -192,7 +192,7 @@ func (vt *Vault) grantToTasks(v *state.View, tasks []state.Task) ([]state.Item, 
 				to[id] = node.Value.SealKey
 			}
 		}
-		item, err := vt.sealTo(v, name, to)
+		item, err := store.sealTo(v, name, to)
 		if err != nil {
 			errs = append(errs, err)
 			continue
@@ -204,7 +204,7 @@ func (vt *Vault) grantToTasks(v *state.View, tasks []state.Task) ([]state.Item, 
 
 // GrantForPlan prepends the changes that let a plan's tasks open their secrets. A secret that
 // cannot be sealed does not block the plan; the task's node reports the failure.
-func (vt *Vault) GrantForPlan(plan *plan.Plan, v *state.View) {
+func (store *Store) GrantForPlan(plan *plan.Plan, v *state.View) {
 	if !hasWorkers(v) {
 		return
 	}
@@ -217,9 +217,9 @@ func (vt *Vault) GrantForPlan(plan *plan.Plan, v *state.View) {
 			}
 		}
 	}
-	items, err := vt.grantToTasks(v, tasks)
+	items, err := store.grantToTasks(v, tasks)
 	if err != nil {
-		vt.cfg.Logger.Warn("failed to seal secrets for new tasks", "err", err)
+		store.cfg.Logger.Warn("failed to seal secrets for new tasks", "err", err)
 	}
 	plan.Items = append(items, plan.Items...)
 }
@@ -235,7 +235,7 @@ func hasWorkers(v *state.View) bool {
 
 // HasMissingRecipient reports whether a task that changed after an index uses a secret that its
 // node cannot open.
-func (vt *Vault) HasMissingRecipient(v *state.View, since uint64) bool {
+func (store *Store) HasMissingRecipient(v *state.View, since uint64) bool {
 	if !hasWorkers(v) {
 		return false
 	}

@@ -1,21 +1,21 @@
-// Package backup is the file that a backup of a cluster is.
+// Package statearchive is the file format of a backup of the cluster state.
 //
-// The flow: a server seals the facts to a person ([SealTo]) and writes them with the files of the kept revisions ([Write]); who has the person's private key reads both
-// ([Read]), and seals the facts to a node of his own ([SealFor]).
+// A server encrypts the state to the operator's age key ([SealTo]), and writes it with the files of the kept revisions
+// ([WriteFrom]). The holder of the private key reads both ([Read]), and encrypts the secrets for a new node ([SealFor]).
 //
-// The file: an age file (age-encryption.org/v1) to one X25519 key, in it a tar archive, so that nothing but age and tar is needed to look into it. In this order:
+// The file is a tar archive inside an age file (age-encryption.org/v1) for one X25519 key, so age and tar can open it.
+// It contains, in this order:
 //
 //	gitopsd-backup.json   the [Header]
 //	state/00000001.jsonl  the lines of a snapshot of the state, in parts that end with a line
 //	blobs/HEX             a file of a kept revision, by its SHA-256
 //	end.json              how many lines and blobs there are: an archive without it is cut short
 //
-// Values of secrets are sealed a second time, each as in the log: their data keys are wrapped for the same person, under the name [Holder]. So no value is in clear in the
-// archive, in the memory of who writes it, or on the disk of who unpacks it. The data of volumes are not in a backup.
+// Secret values stay sealed as in the Raft log, with their data keys wrapped for the same key under the name [Holder].
+// So no value is in plain text in the archive, in the writer's memory, or on the disk where it is unpacked.
 //
-// This package is only the file format. Package internal/recovery takes and restores such backups, and package
-// volumeops backs up volumes.
-package backup
+// Package recovery takes and restores these backups. They have no data of volumes, which package volumeops saves.
+package statearchive
 
 import (
 	"archive/tar"
