@@ -56,7 +56,7 @@ func newOutage(t *testing.T, w *world, restricted bool) *outage {
 		for {
 			armed := watched.Load()
 			v := s.View()
-			if armed && !slices.Equal(control.Keys(v.Tasks), o.tasks) {
+			if armed && !slices.Equal(v.Tasks.Keys(), o.tasks) {
 				o.disturbed.Store(true)
 			}
 			select {
@@ -89,7 +89,7 @@ func newOutage(t *testing.T, w *world, restricted bool) *outage {
 	time.Sleep(time.Second)
 	agree(a, o.worker)
 	a.stop()
-	o.tasks = control.Keys(o.worker.View().Tasks)
+	o.tasks = o.worker.View().Tasks.Keys()
 	if len(o.tasks) != 2 {
 		t.Fatalf("version 2 has tasks %v", o.tasks)
 	}
@@ -118,7 +118,7 @@ func (o *outage) expectAdoption(t *testing.T) {
 	})
 	time.Sleep(10 * time.Second)
 	if o.disturbed.Load() {
-		t.Errorf("the worker's tasks changed from %v; now %v", o.tasks, control.Keys(o.worker.View().Tasks))
+		t.Errorf("the worker's tasks changed from %v; now %v", o.tasks, o.worker.View().Tasks.Keys())
 	}
 	for _, m := range []*machine{o.restored, o.worker} {
 		if login, err := m.secrets.Login("docker.io"); !bytes.Contains(login, []byte("new")) {

@@ -7,7 +7,6 @@ import (
 	"sync"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -26,7 +25,7 @@ func (u *unreadableRecords) find(v *state.View) []string {
 	if v.Index > u.index {
 		changed, complete := v.Since(u.index, "records")
 		if !complete || u.keys == nil {
-			changed, u.keys = control.Keys(v.Records), map[string]bool{}
+			changed, u.keys = v.Records.Keys(), map[string]bool{}
 		}
 		for _, key := range changed {
 			if e := v.Records.Ref(key); e != nil && !e.Value.IsReadable(key) {

@@ -154,7 +154,7 @@ func (c Caller) notFound(kind, name string, all []string) *Error {
 // noStack returns the error for a missing stack, with the cause if known: it was removed, or a revision that may add it
 // awaits approval.
 func (c Caller) noStack(v *state.View, name string) *Error {
-	e := c.notFound("stack", name, names(v.Stacks))
+	e := c.notFound("stack", name, v.Stacks.Keys())
 	var removed state.Reason
 	for _, event := range v.Events.All() {
 		if ev := event.Value; ev.Stack == name && ev.Service == "" && ev.Kind == string(plan.ActRemove) && c.sees(name) {
@@ -183,12 +183,12 @@ func (c Caller) noSource(v *state.View, name string) *Error {
 }
 
 func (c Caller) noTask(v *state.View, id string) *Error {
-	return c.notFound("task", id, names(v.Tasks))
+	return c.notFound("task", id, v.Tasks.Keys())
 }
 
 // noService returns the error for a missing service, with a hint if the applied revision has it but it has not started.
 func (c Caller) noService(v *state.View, key string) *Error {
-	e := c.notFound("service", key, names(v.Services))
+	e := c.notFound("service", key, v.Services.Keys())
 	stack, service, _ := strings.Cut(key, "/")
 	if st, _ := v.Stacks.Get(stack); st.Value.Applied != nil && c.sees(stack) {
 		if rel, _ := v.Releases.Get(st.Value.Applied.Release); rel.Value.Services[service] != "" {

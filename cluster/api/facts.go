@@ -151,16 +151,7 @@ func whole(s status.StackStatus) status.StackStatus {
 	return s
 }
 
-func noSource(v *state.View, name string) *Error { return NotFoundf("source", name, names(v.Sources)) }
-
-// names are the keys of a table, in order.
-func names[T state.Object](t state.Table[T]) []string {
-	out := make([]string, 0, t.Len())
-	for k := range t.All() {
-		out = append(out, k)
-	}
-	return out
-}
+func noSource(v *state.View, name string) *Error { return NotFoundf("source", name, v.Sources.Keys()) }
 
 func sourcesOf(v *state.View) []SourceStatus {
 	stacks := map[string]int{}

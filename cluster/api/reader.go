@@ -95,7 +95,7 @@ func (r Reader) Stacks(stack string) ([]string, error) {
 	}
 	v := r.backend.View()
 	if stack == "" {
-		return r.caller.within(names(v.Stacks)), nil
+		return append([]string{}, r.caller.within(v.Stacks.Keys())...), nil
 	}
 	if err := r.caller.reach(stack); err != nil {
 		return nil, err

@@ -451,12 +451,12 @@ func (s *Server) authorizeAndOperate(ctx context.Context, op *Operation) (any, e
 	}
 	if op.Kind == OpTokenRemove {
 		if _, ok := v.Tokens.Get(op.Token); !ok {
-			return nil, NotFoundf("join token", op.Token, names(v.Tokens))
+			return nil, NotFoundf("join token", op.Token, v.Tokens.Keys())
 		}
 	}
 	if op.Kind == OpSecretRemove || op.Kind == OpSecretRevert {
 		if _, ok := v.Secrets.Get(op.Secret.Name); !ok {
-			return nil, NotFoundf("secret", op.Secret.Name, slices.DeleteFunc(names(v.Secrets), ownSecret))
+			return nil, NotFoundf("secret", op.Secret.Name, slices.DeleteFunc(v.Secrets.Keys(), ownSecret))
 		}
 	}
 	op.Actor, op.From = c.attribution(op.Actor, op.From)

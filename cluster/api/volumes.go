@@ -85,7 +85,7 @@ func volumePath(v *state.View, vol state.Volume) string {
 func CheckVolume(v *state.View, op Operation) error {
 	e, ok := v.Volumes.Get(op.Volume)
 	if !ok {
-		return NotFoundf("volume", op.Volume, names(v.Volumes))
+		return NotFoundf("volume", op.Volume, v.Volumes.Keys())
 	}
 	vol := e.Value
 	on := nodeName(v, vol.Node)

@@ -61,15 +61,6 @@ func TablesChanged(v *state.View, after uint64, tables ...string) bool {
 	return periodic.Tables(tables...)(v, after)
 }
 
-// Keys returns the keys of a table in order.
-func Keys[T state.Object](t state.Table[T]) []string {
-	var out []string
-	for k := range t.All() {
-		out = append(out, k)
-	}
-	return out
-}
-
 // Await waits until the local replica has applied an index, so that a writer can read its write. It
 // gives up after a few seconds, because a replica with a full disk never catches up.
 func Await(ctx context.Context, s State, index uint64) {

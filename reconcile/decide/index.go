@@ -57,26 +57,26 @@ func (ix *Index) Advance(v *state.View) {
 	}
 	was := ix.v
 	ix.v = v
-	for key, e := range changes(was, v, "networks", was.Networks, v.Networks) {
+	for key, e := range changes(was, v, "networks", &was.Networks, &v.Networks) {
 		ix.changeNetwork(key, e.old.Value, e.now.Value)
 	}
-	for key, e := range changes(was, v, "stacks", was.Stacks, v.Stacks) {
+	for key, e := range changes(was, v, "stacks", &was.Stacks, &v.Stacks) {
 		ix.changeStack(key, e.old.Value, e.now.Value)
 	}
-	for key, e := range changes(was, v, "services", was.Services, v.Services) {
+	for key, e := range changes(was, v, "services", &was.Services, &v.Services) {
 		if ix.services != nil {
 			ix.services.count(ix, key, e.old.Value, -1)
 			ix.services.count(ix, key, e.now.Value, 1)
 		}
 	}
-	for key, e := range changes(was, v, "volumes", was.Volumes, v.Volumes) {
+	for key, e := range changes(was, v, "volumes", &was.Volumes, &v.Volumes) {
 		if ix.volumes != nil {
 			ix.volumes.Count(key, e.old.Value, -1)
 			ix.volumes.Count(key, e.now.Value, 1)
 		}
 	}
 	slots := map[string]bool{}
-	for id, e := range changes(was, v, "tasks", was.Tasks, v.Tasks) {
+	for id, e := range changes(was, v, "tasks", &was.Tasks, &v.Tasks) {
 		old, now := e.old.Value, e.now.Value
 		stopChanged := (old.Desired == state.DesiredStop) != (now.Desired == state.DesiredStop)
 		if old.Node != now.Node || old.Spec != now.Spec || stopChanged ||
@@ -98,7 +98,7 @@ func (ix *Index) Advance(v *state.View) {
 func (ix *Index) hasOutdatedLookups(v *state.View) bool {
 	specs, _ := v.Since(ix.v.Index, "specs")
 	releases, _ := v.Since(ix.v.Index, "releases")
-	return ix.specs.outdated(v.Specs, specs) || ix.releases.outdated(v.Releases, releases)
+	return ix.specs.outdated(&v.Specs, specs) || ix.releases.outdated(&v.Releases, releases)
 }
 
 // lookups caches objects of a table by key. A nil value caches a miss.
@@ -146,7 +146,7 @@ func changes[T state.Object](was, v *state.View, table string, old, now state.Ta
 }
 
 // entry returns a spec by hash, or nil.
-func (ix *Index) entry(hash string) *state.Spec { return ix.specs.get(ix.v.Specs, hash) }
+func (ix *Index) entry(hash string) *state.Spec { return ix.specs.get(&ix.v.Specs, hash) }
 
 // spec returns the service of a spec, or nil.
 func (ix *Index) spec(hash string) *manifest.Service {
@@ -165,7 +165,7 @@ func (ix *Index) platforms(hash string) []string {
 }
 
 // release returns a release by hash, or nil.
-func (ix *Index) release(hash string) *state.Release { return ix.releases.get(ix.v.Releases, hash) }
+func (ix *Index) release(hash string) *state.Release { return ix.releases.get(&ix.v.Releases, hash) }
 
 // applied returns a stack's applied release, or nil.
 func (ix *Index) applied(s state.Stack) *state.Release {
@@ -239,7 +239,7 @@ type addressIndex struct {
 	holders map[place]map[string]tally.Set // the services that hold each address
 	tasks   map[string]int                 // by network
 	busy    map[string]int                 // the same, without tasks of removed nodes
-	nodes   state.Table[state.Node]
+	nodes   state.NodeTable
 }
 
 func (ix *Index) addresses() *addressIndex {

@@ -1,8 +1,6 @@
 package state
 
 import (
-	"maps"
-	"slices"
 	"time"
 )
 
@@ -23,11 +21,6 @@ type Baseline struct {
 	// Entrances maps each published port and route that worked to the task's port that it led to.
 	Entrances map[string]string `json:"entrances,omitempty"`
 	Open      []string          `json:"open,omitempty"` // see [Sockets.Open]
-}
-
-// Equal reports whether two baselines are equal. Either may be nil.
-func (b *Baseline) Equal(o *Baseline) bool {
-	return b == o || b != nil && o != nil && maps.Equal(b.Entrances, o.Entrances) && slices.Equal(b.Open, o.Open)
 }
 
 // RouteFaults are written by each node whose proxy sees a route fail. Use it with OnNode. A name starts with the stack

@@ -1,7 +1,6 @@
 package state
 
 import (
-	"slices"
 	"time"
 
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -22,11 +21,6 @@ type Gap struct {
 	IsOver   bool      `json:"over,omitempty" since:"15"`    // the successor serves, or has failed
 	// Last is the length of the latest gap that ended with a serving successor.
 	Last manifest.Duration `json:"last,omitzero" since:"15"`
-}
-
-func (g *Gap) equal(o *Gap) bool {
-	return g.Gen == o.Gen && slices.Equal(g.Ports, o.Ports) && g.Waits == o.Waits && g.Began.Equal(o.Began) &&
-		g.Released.Equal(o.Released) && g.IsOver == o.IsOver && g.Last == o.Last
 }
 
 // HasBegun reports whether all tasks of a service that are older than the successor were told to stop.

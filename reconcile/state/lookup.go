@@ -2,9 +2,6 @@ package state
 
 import "github.com/gitopsd/gitopsd/sync/manifest"
 
-// Has reports whether the table has an object with the key.
-func (t Table[T]) Has(key string) bool { return t.Ref(key) != nil }
-
 // FindSpec returns the service of a stored spec, or nil. The caller must not modify it.
 func (v *View) FindSpec(hash string) *manifest.Service {
 	if e := v.Specs.Ref(hash); e != nil {

@@ -11,11 +11,6 @@ type NetworkSettings struct {
 	Pool     *manifest.AddressPool `json:"pool,omitempty"`
 }
 
-func (s NetworkSettings) equal(o NetworkSettings) bool {
-	isSameLink := s.Internal == o.Internal && s.Macvlan.Equal(o.Macvlan)
-	return isSameLink && s.Subnet == o.Subnet && s.Gateway == o.Gateway && s.Pool.Equal(o.Pool)
-}
-
 // IsSeparateOn reports whether the node's part of the network is connected to no other; see [Network.Separate].
 func (n Network) IsSeparateOn(node string) bool {
 	_, isSeparate := n.Separate[node]

@@ -19,47 +19,6 @@ type Object interface {
 	table() string
 }
 
-func (Cluster) table() string { return "clusters" }
-func (Node) table() string    { return "nodes" }
-func (Source) table() string  { return "sources" }
-func (Stack) table() string   { return "stacks" }
-func (Release) table() string { return "releases" }
-func (Spec) table() string    { return "specs" }
-func (Service) table() string { return "services" }
-func (Retired) table() string { return "retired" }
-func (Task) table() string    { return "tasks" }
-func (Report) table() string  { return "reports" }
-func (Volume) table() string  { return "volumes" }
-func (Network) table() string { return "networks" }
-func (Image) table() string   { return "images" }
-func (Secret) table() string  { return "secrets" }
-func (Event) table() string   { return "events" }
-func (Token) table() string   { return "tokens" }
-func (Removed) table() string { return "removed" }
-func (Access) table() string  { return "access" }
-
-var tables = map[string]tableOps{
-	"clusters": tableOpsOf(func(v *View) *Table[Cluster] { return &v.Clusters }),
-	"nodes":    tableOpsOf(func(v *View) *Table[Node] { return &v.Nodes }),
-	"sources":  tableOpsOf(func(v *View) *Table[Source] { return &v.Sources }),
-	"stacks":   tableOpsOf(func(v *View) *Table[Stack] { return &v.Stacks }),
-	"releases": tableOpsOf(func(v *View) *Table[Release] { return &v.Releases }),
-	"specs":    tableOpsOf(func(v *View) *Table[Spec] { return &v.Specs }),
-	"services": tableOpsOf(func(v *View) *Table[Service] { return &v.Services }),
-	"retired":  tableOpsOf(func(v *View) *Table[Retired] { return &v.Retired }),
-	"tasks":    tableOpsOf(func(v *View) *Table[Task] { return &v.Tasks }),
-	"reports":  tableOpsOf(func(v *View) *Table[Report] { return &v.Reports }),
-	"volumes":  tableOpsOf(func(v *View) *Table[Volume] { return &v.Volumes }),
-	"networks": tableOpsOf(func(v *View) *Table[Network] { return &v.Networks }),
-	"images":   tableOpsOf(func(v *View) *Table[Image] { return &v.Images }),
-	"secrets":  tableOpsOf(func(v *View) *Table[Secret] { return &v.Secrets }),
-	"events":   tableOpsOf(func(v *View) *Table[Event] { return &v.Events }),
-	"tokens":   tableOpsOf(func(v *View) *Table[Token] { return &v.Tokens }),
-	"removed":  tableOpsOf(func(v *View) *Table[Removed] { return &v.Removed }),
-	"access":   tableOpsOf(func(v *View) *Table[Access] { return &v.Access }),
-	"records":  tableOpsOf(func(v *View) *Table[Record] { return &v.Records }),
-}
-
 var tableNames = slices.Sorted(maps.Keys(tables))
 
 // Reason explains a state with an ID known to `gitopsctl explain` and a specific message. Code depends on its ID and
@@ -130,14 +89,6 @@ type Network struct {
 	// Separate has the nodes whose listed stacks need the network with other settings, or repeat its addresses. Their
 	// parts are connected to no other node. See [Network.On].
 	Separate map[string]NetworkSettings `json:"separate,omitempty" since:"11"`
-}
-
-// Equal reports whether two networks are equal, without the cost of reflection.
-func (n *Network) Equal(o *Network) bool {
-	return n.Stack == o.Stack && n.Internal == o.Internal && maps.Equal(n.Subnets, o.Subnets) &&
-		n.Subnet == o.Subnet && n.Gateway == o.Gateway && n.Macvlan.Equal(o.Macvlan) && n.Pool.Equal(o.Pool) &&
-		maps.Equal(n.Cursor, o.Cursor) && slices.Equal(n.Released, o.Released) &&
-		maps.EqualFunc(n.Separate, o.Separate, NetworkSettings.equal)
 }
 
 // Image pins an image reference to a digest. Its key is "spec/container", optionally followed by

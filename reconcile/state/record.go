@@ -17,8 +17,6 @@ type Record struct {
 	Data json.RawMessage `json:"data,omitempty"`
 }
 
-func (Record) table() string { return "records" }
-
 // NodeRecords returns the key prefix of the only records that a worker may write.
 func NodeRecords(node string) string { return "node/" + node + "/" }
 
@@ -79,7 +77,7 @@ func (r Records[T]) HasUnreadable(v *View) bool { return recordKind(r).hasUnread
 //go:noinline
 func (r Records[T]) Below(v *View, prefix string) iter.Seq2[string, Entry[T]] {
 	return func(yield func(string, Entry[T]) bool) {
-		v.Records.tree.walk(r.Key(prefix), func(key string, _ any) bool {
+		v.Records.walk(r.Key(prefix), func(key string, _ any) bool {
 			name := key[len(r)+1:]
 			e, ok := r.Get(v, name)
 			return !ok || yield(name, e)

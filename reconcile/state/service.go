@@ -1,9 +1,6 @@
 package state
 
 import (
-	"maps"
-	"reflect"
-	"slices"
 	"time"
 
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -152,37 +149,6 @@ type Probation struct {
 	Tolerated int `json:"tolerated,omitempty"`
 }
 
-func (p Probation) equal(o Probation) bool {
-	return p.Worked == o.Worked && p.Until.Equal(o.Until) && p.Excused == o.Excused && p.Crashed == o.Crashed &&
-		p.Tolerated == o.Tolerated
-}
-
-// Equal reports whether two services are equal. It avoids [reflect.DeepEqual], which would take a
-// tenth of a decision.
-func (s *Service) Equal(o *Service) bool {
-	return s.Target == o.Target && s.Revision == o.Revision && s.Stable == o.Stable &&
-		s.StableRevision == o.StableRevision && equalPointees(s.Kept, o.Kept) && s.Step == o.Step &&
-		s.Started.Equal(o.Started) && slices.Equal(s.Failed, o.Failed) && s.Bad == o.Bad &&
-		s.BadRevision == o.BadRevision && s.Along == o.Along &&
-		slices.Equal(s.Aside, o.Aside) && s.Instead == o.Instead && s.Stage == o.Stage && s.StageAt.Equal(o.StageAt) &&
-		(len(s.Metrics)+len(o.Metrics) == 0 || reflect.DeepEqual(s.Metrics, o.Metrics)) &&
-		equalPointees(s.Halted, o.Halted) && s.Reason == o.Reason &&
-		s.Restart == o.Restart && s.Fresh == o.Fresh && maps.Equal(s.After, o.After) &&
-		s.Removing == o.Removing && s.Watches == o.Watches &&
-		s.Gen == o.Gen && s.Hold == o.Hold && maps.Equal(s.StoppedOn, o.StoppedOn) &&
-		maps.Equal(s.Ports, o.Ports) && equalPointees(s.Ticks, o.Ticks) && equalPointees(s.Asked, o.Asked) &&
-		equalPointees(s.Scale, o.Scale) &&
-		s.Balanced == o.Balanced && maps.Equal(s.VIPs, o.VIPs) && s.Migrated == o.Migrated && s.BadReason == o.BadReason &&
-		s.Asleep == o.Asleep && s.Baseline.Equal(o.Baseline) && s.Down == o.Down && s.DownSince.Equal(o.DownSince) &&
-		s.Unrotated == o.Unrotated && slices.Equal(s.NamedVIPs, o.NamedVIPs) && s.Former == o.Former && s.Gap.equal(&o.Gap) &&
-		slices.Equal(s.Withheld, o.Withheld) && s.AwaitsCaller == o.AwaitsCaller && s.Probation.equal(o.Probation) &&
-		s.WaivedCheck == o.WaivedCheck && slices.Equal(s.AcceptedPorts, o.AcceptedPorts) && s.MayMigrate == o.MayMigrate &&
-		s.SkipsSteps == o.SkipsSteps && s.FormerStable == o.FormerStable && s.Placed == o.Placed &&
-		s.FailedStable == o.FailedStable && equalPointees(s.Review, o.Review) && s.LastDownSeconds == o.LastDownSeconds &&
-		slices.Equal(s.Sharers, o.Sharers) && s.IsUndone == o.IsUndone && s.HasServed == o.HasServed &&
-		s.InterruptedAt.Equal(o.InterruptedAt)
-}
-
 // IsAsleep reports whether the service is scaled to zero until its next request. A new target wakes it, so that the
 // rollout tries that target.
 func (s *Service) IsAsleep() bool { return s.Asleep != "" && s.Asleep == s.Target }
@@ -192,8 +158,6 @@ type Kept struct {
 	Spec     string            `json:"spec"`
 	Revision manifest.Revision `json:"revision"`
 }
-
-func equalPointees[T any](a, b *T) bool { return a == b || reflect.DeepEqual(a, b) }
 
 // Replicas returns the replica count of a replicated service, taking autoscaling into account.
 func (s *Service) Replicas(spec *manifest.Service) int {

@@ -24,13 +24,29 @@ func (t tree) get(key string) any {
 	return value
 }
 
+// Has reports whether there is an object with the key.
+func (t tree) Has(key string) bool { return t.get(key) != nil }
+
+// Len returns the number of objects.
+//
 //go:noinline
-func (t tree) len() int { return radixOf(t).Len() }
+func (t tree) Len() int { return radixOf(t).Len() }
+
+// Keys returns the keys in order, or nil if there are none.
+//
+//go:noinline
+func (t tree) Keys() (keys []string) {
+	t.walk("", func(key string, _ any) bool {
+		keys = append(keys, key)
+		return true
+	})
+	return keys
+}
 
 //go:noinline
-func (t tree) last() (string, any) {
-	key, value, _ := radixOf(t).Root().Maximum()
-	return string(key), value
+func (t tree) lastKey() string {
+	key, _, _ := radixOf(t).Root().Maximum()
+	return string(key)
 }
 
 //go:noinline

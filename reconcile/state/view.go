@@ -24,25 +24,25 @@ type View struct {
 	At     time.Time // log time
 	Format int       // fields of later formats must not be written
 
-	Clusters Table[Cluster]
-	Nodes    Table[Node]
-	Sources  Table[Source]
-	Stacks   Table[Stack]
-	Releases Table[Release]
-	Specs    Table[Spec]
-	Services Table[Service]
-	Retired  Table[Retired]
-	Tasks    Table[Task]
-	Reports  Table[Report]
-	Volumes  Table[Volume]
-	Networks Table[Network]
-	Images   Table[Image]
-	Secrets  Table[Secret]
-	Events   Table[Event]
-	Tokens   Table[Token]
-	Removed  Table[Removed]
-	Access   Table[Access]
-	Records  Table[Record]
+	Clusters ClusterTable
+	Nodes    NodeTable
+	Sources  SourceTable
+	Stacks   StackTable
+	Releases ReleaseTable
+	Specs    SpecTable
+	Services ServiceTable
+	Retired  RetiredTable
+	Tasks    TaskTable
+	Reports  ReportTable
+	Volumes  VolumeTable
+	Networks NetworkTable
+	Images   ImageTable
+	Secrets  SecretTable
+	Events   EventTable
+	Tokens   TokenTable
+	Removed  RemovedTable
+	Access   AccessTable
+	Records  RecordTable
 
 	log      []changeRecord // recent changes, oldest first
 	logStart uint64         // log is complete after this index
@@ -158,48 +158,20 @@ type Entry[T any] struct {
 }
 
 // Table holds the objects of one kind by key.
-type Table[T Object] struct{ tree tree }
-
-// Get looks an object up. Where there is none, the entry is zero and ok false.
-func (t Table[T]) Get(key string) (e Entry[T], ok bool) {
-	if found := t.Ref(key); found != nil {
-		return *found, true
-	}
-	return e, false
-}
-
-// Ref returns the shared entry without copying it, or nil. The caller must not modify it.
-func (t Table[T]) Ref(key string) *Entry[T] {
-	found, _ := t.tree.get(key).(*Entry[T])
-	return found
-}
-
-// Len is the number of objects.
-func (t Table[T]) Len() int {
-	return t.tree.len()
-}
-
-// All walks the objects in the order of their keys.
-func (t Table[T]) All() iter.Seq2[string, Entry[T]] { return t.Below("") }
-
-// Last is the object with the greatest key; ok is false when there is none.
-func (t Table[T]) Last() (key string, e Entry[T], ok bool) {
-	key, value := t.tree.last()
-	found, ok := value.(*Entry[T])
-	if ok {
-		e = *found
-	}
-	return key, e, ok
-}
-
-// Below walks the objects whose key has the prefix, in order.
-func (t Table[T]) Below(prefix string) iter.Seq2[string, Entry[T]] {
-	return func(yield func(string, Entry[T]) bool) {
-		t.tree.walk(prefix, func(key string, value any) bool {
-			e, _ := value.(*Entry[T])
-			return yield(key, *e)
-		})
-	}
+//
+// The tables of a [View] are generated concrete types. The methods of a generic type would be compiled again, for each
+// kind, in every package that uses a view: https://go.dev/issue/56718.
+type Table[T Object] interface {
+	// Ref returns the shared entry without copying it, or nil. The caller must not modify it.
+	Ref(key string) *Entry[T]
+	// Get looks an object up. Where there is none, the entry is zero and ok false.
+	Get(key string) (e Entry[T], ok bool)
+	// All walks the objects in the order of their keys.
+	All() iter.Seq2[string, Entry[T]]
+	// Below walks the objects whose key has the prefix, in order.
+	Below(prefix string) iter.Seq2[string, Entry[T]]
+	// Last returns the object with the greatest key; ok is false when there is none.
+	Last() (key string, e Entry[T], ok bool)
 }
 
 // TasksOf walks the tasks of a service, whose key is given, in the order of their ids.
@@ -230,28 +202,32 @@ type tableOps struct {
 	forFormat func(object json.RawMessage, format int) json.RawMessage
 }
 
-func tableOpsOf[T Object](of func(*View) *Table[T]) tableOps {
+func tableOpsOf[T Object](of func(*View) *tree) tableOps {
 	var zero T
 	name := zero.table()
+	ref := func(v *View, key string) *Entry[T] {
+		found, _ := of(v).get(key).(*Entry[T])
+		return found
+	}
 	put := func(v *View, key string, version uint64, at time.Time, object json.RawMessage) error {
 		t := of(v)
 		if len(object) == 0 {
-			t.tree = t.tree.delete(key)
+			*t = t.delete(key)
 			return nil
 		}
 		e := &Entry[T]{Version: version, At: at}
 		if err := decode(object, &e.Value); err != nil {
 			return fmt.Errorf("read %s %s: %w", name, key, err)
 		}
-		if report, ok := any(&e.Value).(*Report); ok && report.Released && t.Ref(key) != nil {
-			e.At = t.Ref(key).At // it stays the time at which the run ended
+		if report, ok := any(&e.Value).(*Report); ok && report.Released && t.Has(key) {
+			e.At = ref(v, key).At // it stays the time at which the run ended
 		}
-		t.tree = t.tree.insert(key, e)
+		*t = t.insert(key, e)
 		return nil
 	}
 	return tableOps{
 		version: func(v *View, key string) uint64 {
-			if e := of(v).Ref(key); e != nil {
+			if e := ref(v, key); e != nil {
 				return e.Version
 			}
 			return 0
@@ -263,17 +239,10 @@ func tableOpsOf[T Object](of func(*View) *Table[T]) tableOps {
 		forFormat: objectForFormat[T],
 		records: func(v *View) iter.Seq[record] {
 			return func(yield func(record) bool) {
-				for k, e := range of(v).All() {
-					if !yield(record{
-						Table:   name,
-						Key:     k,
-						Version: e.Version,
-						At:      e.At,
-						Object:  encodeObject(&e.Value),
-					}) {
-						return
-					}
-				}
+				of(v).walk("", func(key string, value any) bool {
+					e, _ := value.(*Entry[T])
+					return yield(record{Table: name, Key: key, Version: e.Version, At: e.At, Object: encodeObject(&e.Value)})
+				})
 			}
 		},
 	}

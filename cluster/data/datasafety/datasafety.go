@@ -69,7 +69,7 @@ func choose(ctx context.Context, r feature.Request, _ struct{}) (api.Result, err
 	err := r.Leader.Do(ctx, func() error {
 		v := r.Leader.View()
 		if v.Volumes.Ref(r.Volume) == nil {
-			return api.NotFoundf("volume", r.Volume, control.Keys(v.Volumes))
+			return api.NotFoundf("volume", r.Volume, v.Volumes.Keys())
 		}
 		changes, message, err := decide.ChooseVolume(v, r.Volume, r.Leader.Now())
 		if err != nil {

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/cluster/data/standby/plan"
 	"github.com/gitopsd/gitopsd/cluster/data/workflow"
@@ -92,7 +91,7 @@ func accept(ctx context.Context, r feature.Request, _ struct{}) (api.Result, err
 	v := r.Leader.View()
 	e, ok := v.Volumes.Get(r.Volume)
 	if !ok {
-		return api.Result{}, api.NotFoundf("volume", r.Volume, control.Keys(v.Volumes))
+		return api.Result{}, api.NotFoundf("volume", r.Volume, v.Volumes.Keys())
 	}
 	vol, node := e.Value, v.NodeName(e.Value.Node)
 	if !volumeid.IsMissing(v, vol) && vol.Removing == nil { // the last snapshot before a deletion checks the data too

@@ -65,7 +65,7 @@ func runLeader(ctx context.Context, l control.Leader) error {
 	return periodic.OnChange("standbys", l).Run(ctx, func(ctx context.Context, v *state.View) (time.Duration, error) {
 		changed, complete := v.Since(seen, "stacks")
 		if !complete || seen == 0 {
-			changed, stacks = control.Keys(v.Stacks), map[string]bool{}
+			changed, stacks = v.Stacks.Keys(), map[string]bool{}
 		}
 		for _, stack := range changed {
 			if delete(stacks, stack); plan.HasPolicy(v, stack) {
@@ -100,7 +100,7 @@ func step(ctx context.Context, l control.Leader, seen uint64, stacks map[string]
 		v, now := l.View(), l.Now()
 		later, complete := v.Since(seen, "stacks")
 		if !complete {
-			later = control.Keys(v.Stacks)
+			later = v.Stacks.Keys()
 		}
 		all := slices.Compact(slices.Sorted(slices.Values(slices.Concat(names, later))))
 		items, wake := plan.Step(v, now, slices.DeleteFunc(all, func(name string) bool { return !plan.HasPolicy(v, name) }))

@@ -11,7 +11,6 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/api/cmdline"
-	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/cluster/control/peer"
 	"github.com/gitopsd/gitopsd/cluster/data/restic"
@@ -144,7 +143,7 @@ func userOf(v *state.View, repository, node string) string {
 			return op.Stack
 		}
 	}
-	for _, stack := range control.Keys(v.Stacks) {
+	for _, stack := range v.Stacks.Keys() {
 		if slices.ContainsFunc(workflow.PartsOf(v, stack), uses) &&
 			workflow.CheckRepository(v, repository, stack) == nil {
 			return stack

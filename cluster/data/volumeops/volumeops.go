@@ -118,7 +118,7 @@ func (w *watcher) observe(v *state.View) bool {
 	stacks, complete := v.Since(w.seen, "stacks")
 	due := !complete || w.seen == 0
 	if due {
-		stacks, w.stacks = control.Keys(v.Stacks), map[string]bool{}
+		stacks, w.stacks = v.Stacks.Keys(), map[string]bool{}
 	}
 	services, _ := v.Since(w.seen, "services")
 	for _, key := range slices.Concat(stacks, services) {

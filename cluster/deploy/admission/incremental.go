@@ -82,7 +82,7 @@ func (in *revision) canReuseVerdict(before *revision, name string) bool {
 type acceptance struct {
 	revision *revision
 	input    accept.Intake
-	stacks   state.Table[state.Stack]
+	stacks   state.StackTable
 }
 
 // newAcceptance returns nil if the revision was held back as a whole.

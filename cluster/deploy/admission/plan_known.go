@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -35,7 +34,7 @@ func knownProblems(v *state.View, p api.Preview) (known []manifest.Problem) {
 // withoutUnadopted leaves out the stacks that wait for adopt, because they start nothing, and the removal of those that
 // have never run. It sums up the rest.
 func withoutUnadopted(v *state.View, p api.Preview) api.Preview {
-	p.InDocker = slices.DeleteFunc(control.Keys(v.Stacks), func(name string) bool {
+	p.InDocker = slices.DeleteFunc(v.Stacks.Keys(), func(name string) bool {
 		return v.Stacks.Ref(name).Value.Source != p.Source || !v.AwaitsAdoption(name)
 	})
 	isLeftOut := func(problem manifest.Problem) bool { return slices.Contains(p.InDocker, problem.Stack) }

@@ -8,7 +8,6 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/deploy/filediff"
 	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/reconcile/accept"
@@ -83,7 +82,7 @@ func (rv *Reviewer) TestSource(ctx context.Context, s api.SourceSpec) (api.Sourc
 	if s.URL == "" { // an existing source
 		e, ok := rv.View().Sources.Get(s.Name)
 		if !ok {
-			return api.SourceReport{}, api.NotFoundf("source", s.Name, control.Keys(rv.View().Sources))
+			return api.SourceReport{}, api.NotFoundf("source", s.Name, rv.View().Sources.Keys())
 		}
 		var err error
 		if src, err = rv.OpenSource(e.Value); err != nil {
@@ -286,7 +285,7 @@ func outOfSyncWarnings(v *state.View, stack, source string) []manifest.Problem {
 
 // stackSources returns the names of all sources except previews and the policy source.
 func stackSources(v *state.View) []string {
-	return slices.DeleteFunc(control.Keys(v.Sources), func(name string) bool {
+	return slices.DeleteFunc(v.Sources.Keys(), func(name string) bool {
 		e, _ := v.Sources.Get(name)
 		return e.Value.Policy || api.IsPreviewSource(name)
 	})

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/compat"
@@ -78,7 +77,7 @@ func (p *Pipeline) reviewAll(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	return p.reviewApplied(ctx, control.Keys(p.View().Stacks))
+	return p.reviewApplied(ctx, p.View().Stacks.Keys())
 }
 
 // reviewStoredStacks reviews the stored releases of sources that were not fetched in this term,

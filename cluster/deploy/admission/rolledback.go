@@ -27,7 +27,7 @@ func (p *Pipeline) reviewChangedStacks(ctx context.Context) error {
 	v := p.View()
 	stacks, isComplete := v.Since(p.appliedIndex, "stacks")
 	if !isComplete || p.appliedIndex == 0 {
-		stacks = control.Keys(v.Stacks)
+		stacks = v.Stacks.Keys()
 	}
 	if err := p.reviewApplied(ctx, stacks); err != nil {
 		return err

@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
 	"github.com/gitopsd/gitopsd/cluster/runtime"
@@ -72,7 +71,7 @@ func (c *Commands) refreshImages(ctx context.Context, r feature.Request) (api.Re
 	v := c.View()
 	st, ok := v.Stacks.Get(r.Stack)
 	if !ok {
-		return api.Result{}, api.NotFoundf("stack", r.Stack, control.Keys(v.Stacks))
+		return api.Result{}, api.NotFoundf("stack", r.Stack, v.Stacks.Keys())
 	}
 	refs, note, err := c.resolveTags(ctx, v, st.Value, images.Refs(v, r.Stack, r.Service))
 	if err != nil {

@@ -25,7 +25,7 @@ func (c *Commands) rollBack(ctx context.Context, r feature.Request) (api.Result,
 	v := c.View()
 	e, ok := v.Stacks.Get(r.Stack)
 	if !ok {
-		return api.Result{}, api.NotFoundf("stack", r.Stack, control.Keys(v.Stacks))
+		return api.Result{}, api.NotFoundf("stack", r.Stack, v.Stacks.Keys())
 	}
 	rendered, err := c.renderRollback(ctx, v, &e.Value, r.Operation)
 	if err != nil {
@@ -72,7 +72,7 @@ func (c *Commands) pinToEarlier(ctx context.Context, r feature.Request, rendered
 	v := c.View()
 	e, ok := v.Stacks.Get(r.Stack)
 	if !ok {
-		return api.Result{}, api.NotFoundf("stack", r.Stack, control.Keys(v.Stacks))
+		return api.Result{}, api.NotFoundf("stack", r.Stack, v.Stacks.Keys())
 	}
 	next := e.Value
 	if isRepeatedRollback(&next, r.Operation) {

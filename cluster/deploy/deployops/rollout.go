@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/operate"
@@ -22,7 +21,7 @@ import (
 func (c *Commands) controlRollout(ctx context.Context, r feature.Request) (api.Result, error) {
 	v, now := c.View(), r.Leader.Now().Log
 	if !v.Stacks.Has(r.Stack) {
-		return api.Result{}, api.NotFoundf("stack", r.Stack, control.Keys(v.Stacks))
+		return api.Result{}, api.NotFoundf("stack", r.Stack, v.Stacks.Keys())
 	}
 	var items []state.Item
 	var known, changed []string
@@ -126,7 +125,7 @@ func (c *Commands) retry(ctx context.Context, r feature.Request) (api.Result, er
 	v := c.View()
 	st, ok := v.Stacks.Get(r.Stack)
 	if !ok {
-		return api.Result{}, api.NotFoundf("stack", r.Stack, control.Keys(v.Stacks))
+		return api.Result{}, api.NotFoundf("stack", r.Stack, v.Stacks.Keys())
 	}
 	known := serviceNames(v, &st.Value)
 	if r.Service != "" && !slices.Contains(known, r.Service) && !deployment.WentBack(st.Value) {

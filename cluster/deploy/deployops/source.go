@@ -25,12 +25,12 @@ import (
 // stop the others. For an unknown stack it fetches all sources, since any may add it.
 func (c *Commands) syncSources(ctx context.Context, r feature.Request) (api.Result, error) {
 	v := c.View()
-	names := control.Keys(v.Sources)
+	names := v.Sources.Keys()
 	if st, ok := v.Stacks.Get(r.Stack); ok {
 		names = []string{st.Value.Source}
 	} else if r.Source != "" {
 		if _, ok := v.Sources.Get(r.Source); !ok {
-			return api.Result{}, api.NotFoundf("source", r.Source, control.Keys(v.Sources))
+			return api.Result{}, api.NotFoundf("source", r.Source, v.Sources.Keys())
 		}
 		names = []string{r.Source}
 	}
@@ -74,7 +74,7 @@ func (c *Commands) syncSources(ctx context.Context, r feature.Request) (api.Resu
 	case r.Stack != "" && !known && at >= 0: // that commit may add it
 		return res, failed[at]
 	case r.Stack != "" && !known:
-		return res, api.NotFoundf("stack", r.Stack, control.Keys(v.Stacks))
+		return res, api.NotFoundf("stack", r.Stack, v.Stacks.Keys())
 	case known && st.Value.Source == res.Source: // errors of other sources do not concern this stack
 		return res, nil
 	}
@@ -96,7 +96,7 @@ func (c *Commands) syncOnce(ctx context.Context, name string, r feature.Request)
 	v := c.View()
 	e, ok := v.Sources.Get(name)
 	if !ok { // removed concurrently
-		return manifest.Revision{}, api.NotFoundf("source", name, control.Keys(v.Sources))
+		return manifest.Revision{}, api.NotFoundf("source", name, v.Sources.Keys())
 	}
 	var wait state.CheckWait
 	rev := e.Value.Accepted
@@ -174,7 +174,7 @@ func (c *Commands) approveRevision(ctx context.Context, r feature.Request) (api.
 	}
 	switch {
 	case !ok:
-		return api.Result{}, api.NotFoundf("source", name, control.Keys(v.Sources))
+		return api.Result{}, api.NotFoundf("source", name, v.Sources.Keys())
 	case len(e.Value.Waiting) == 0:
 		return api.Result{}, api.Conflictf("source %s has no revision waiting for approval", name)
 	case e.Value.Waiting[0].ID == catalog.SourceUnsigned:
@@ -406,7 +406,7 @@ func (c *Commands) removeSource(ctx context.Context, r feature.Request) (api.Res
 	v := c.View()
 	e, ok := v.Sources.Get(r.Source)
 	if !ok {
-		return api.Result{}, api.NotFoundf("source", r.Source, control.Keys(v.Sources))
+		return api.Result{}, api.NotFoundf("source", r.Source, v.Sources.Keys())
 	}
 	item := state.Item{state.Delete[state.Source](r.Source, e.Version)}
 	n := 0

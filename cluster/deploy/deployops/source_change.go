@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
 	"github.com/gitopsd/gitopsd/cluster/deploy/forge"
@@ -43,7 +42,7 @@ func (c *Commands) changeSource(ctx context.Context, r feature.Request) (api.Res
 	}
 	e, ok := c.View().Sources.Get(r.Source)
 	if !ok {
-		return api.Result{}, api.NotFoundf("source", r.Source, control.Keys(c.View().Sources))
+		return api.Result{}, api.NotFoundf("source", r.Source, c.View().Sources.Keys())
 	}
 	old, err := forge.OpenSource(c.Secrets, e.Value)
 	if err != nil {

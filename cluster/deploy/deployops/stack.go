@@ -20,7 +20,7 @@ func (c *Commands) setTracking(ctx context.Context, r feature.Request) (api.Resu
 	v := c.View()
 	e, ok := v.Stacks.Get(r.Stack)
 	if !ok {
-		return api.Result{}, api.NotFoundf("stack", r.Stack, control.Keys(v.Stacks))
+		return api.Result{}, api.NotFoundf("stack", r.Stack, v.Stacks.Keys())
 	}
 	next := e.Value
 	reason := r.Reason
@@ -78,7 +78,7 @@ func (c *Commands) restartServices(
 	v := c.View()
 	st, ok := v.Stacks.Get(r.Stack)
 	if !ok {
-		return api.Result{}, api.NotFoundf("stack", r.Stack, control.Keys(v.Stacks))
+		return api.Result{}, api.NotFoundf("stack", r.Stack, v.Stacks.Keys())
 	}
 	var known []string
 	var jobs, startsFresh []string

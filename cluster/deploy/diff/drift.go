@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/cluster/control/peer"
 	"github.com/gitopsd/gitopsd/reconcile/release/deployment"
@@ -24,7 +23,7 @@ type Drifts struct{ feature.Host }
 func (c Drifts) Drift(ctx context.Context, stack string) ([]api.TaskDrift, error) {
 	v := c.View()
 	if _, ok := v.Stacks.Get(stack); !ok && stack != "" {
-		return nil, api.NotFoundf("stack", stack, control.Keys(v.Stacks))
+		return nil, api.NotFoundf("stack", stack, v.Stacks.Keys())
 	}
 	if api.CallerOf(ctx).Node != "" {
 		return c.localDrift(ctx, v, stack)

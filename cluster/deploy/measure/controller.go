@@ -53,7 +53,7 @@ func (c *controller) loop(ctx context.Context, g *errgroup.Group) error {
 func (c *controller) scanServices(view *state.View) {
 	changed, whole := view.Since(c.seen, "services")
 	if c.seen == 0 || !whole {
-		changed = control.Keys(view.Services)
+		changed = view.Services.Keys()
 	}
 	c.seen = view.Index
 	for _, key := range changed {

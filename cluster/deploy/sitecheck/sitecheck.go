@@ -152,7 +152,7 @@ func (s *service) check(ctx context.Context, r feature.Request, options api.Site
 	v := r.Leader.View()
 	switch {
 	case r.Stack != "" && !v.Stacks.Has(r.Stack):
-		return result, api.NotFoundf("stack", r.Stack, control.Keys(v.Stacks))
+		return result, api.NotFoundf("stack", r.Stack, v.Stacks.Keys())
 	case options.Accept:
 		if result, err = accept(ctx, r); err != nil {
 			return result, err

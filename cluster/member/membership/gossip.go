@@ -10,7 +10,6 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/control/sealedvalues"
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/cluster/transport/gossip"
@@ -87,7 +86,7 @@ func (m *Manager) watchState(ctx context.Context) error {
 	return g.Wait()
 }
 
-func removedIDs(v *state.View) []string { return control.Keys(v.Removed) }
+func removedIDs(v *state.View) []string { return v.Removed.Keys() }
 
 // startGossip starts the gossip with all other nodes as seeds.
 func (m *Manager) startGossip(ctx context.Context, g *errgroup.Group, keys [][]byte) error {
@@ -140,7 +139,7 @@ func (m *Manager) updateGossipPeers(v *state.View, since uint64) {
 	pool := m.Gossip()
 	nodes, known := v.Since(since, "nodes")
 	if since == 0 || !known {
-		nodes = control.Keys(v.Nodes)
+		nodes = v.Nodes.Keys()
 	}
 	for _, id := range nodes {
 		e, _ := v.Nodes.Get(id)

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/transport/trust"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -50,7 +49,7 @@ func (l *Leader) RemoveToken(_ context.Context, op api.Operation) (Change, error
 	v := l.View()
 	e, ok := v.Tokens.Get(op.Token)
 	if !ok {
-		return Change{}, api.NotFoundf("token", op.Token, control.Keys(v.Tokens))
+		return Change{}, api.NotFoundf("token", op.Token, v.Tokens.Keys())
 	}
 	return newChange("token "+op.Token+" removed", state.Item{state.Delete[state.Token](op.Token, e.Version)})
 }

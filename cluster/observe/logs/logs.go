@@ -118,7 +118,7 @@ var isOfExec = regexp.MustCompile(`/exec-[0-9a-f]{8}\.1\.1$`).MatchString
 // checkTarget returns a NotFound error if the stack or service of a query does not exist.
 func checkTarget(v *state.View, q api.LogQuery) error {
 	if _, ok := v.Stacks.Get(q.Stack); !ok {
-		return api.NotFoundf("stack", q.Stack, control.Keys(v.Stacks))
+		return api.NotFoundf("stack", q.Stack, v.Stacks.Keys())
 	}
 	var known []string
 	for key := range v.Services.Below(q.Stack + "/") {
@@ -156,7 +156,7 @@ var errElsewhere = errors.New("another node has this log")
 func (rd *Reader) readRemovedTask(
 	ctx context.Context, v *state.View, q api.LogQuery, line func(api.LogLine) error,
 ) error {
-	missing := error(api.NotFoundf("task", q.Task, control.Keys(v.Tasks)))
+	missing := error(api.NotFoundf("task", q.Task, v.Tasks.Keys()))
 	if !rd.cfg.Peers.CanForward(ctx) {
 		return missing
 	}

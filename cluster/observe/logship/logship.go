@@ -62,7 +62,7 @@ func (s *shipper) run(ctx context.Context, _ control.State) error {
 		}
 		tasks, complete := v.Since(seen, "tasks")
 		if seen == 0 || !complete {
-			tasks = control.Keys(v.Tasks)
+			tasks = v.Tasks.Keys()
 		}
 		for _, id := range tasks {
 			s.followTask(ctx, v, id)

@@ -184,7 +184,7 @@ func TestDeliverySurvivesOutageAndLeaderChange(t *testing.T) {
 		}
 		e, _ := destinations.Get(c.View(), "ops")
 		c.apply(destinations.Delete("ops", e.Version))
-		if left := control.Keys(c.View().Records); len(left) > 0 {
+		if left := c.View().Records.Keys(); len(left) > 0 {
 			t.Errorf("records of the removed destination: %q", left)
 		}
 	})

@@ -106,7 +106,7 @@ func (n *node) serveNodes(ctx context.Context, r api.Reader, q api.DiskQuery) ([
 // selectNodes returns the ID of the named node, or those of all nodes.
 func selectNodes(r api.Reader, v *state.View, ref string) ([]string, error) {
 	if ref == "" {
-		return control.Keys(v.Nodes), nil
+		return v.Nodes.Keys(), nil
 	}
 	info, err := r.Node(ref)
 	return []string{info.ID}, err

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/cluster/control/sealedvalues"
 	"github.com/gitopsd/gitopsd/reconcile/placement/team"
@@ -50,7 +49,7 @@ func (c commands) setSecret(ctx context.Context, r feature.Request) (api.Result,
 		return api.Result{}, err
 	}
 	err = r.Leader.Do(ctx, func() error {
-		for _, src := range control.Keys(c.View().Sources) {
+		for _, src := range c.View().Sources.Keys() {
 			if err := c.pipeline(r.Leader).Reaccept(ctx, src); err != nil {
 				return err
 			}
@@ -154,7 +153,7 @@ func (c commands) removeSecret(ctx context.Context, r feature.Request) (api.Resu
 	e, ok := v.Secrets.Get(r.Secret.Name)
 	if !ok {
 		return api.Result{}, api.NotFoundf("secret", r.Secret.Name,
-			slices.DeleteFunc(control.Keys(v.Secrets), func(n string) bool {
+			slices.DeleteFunc(v.Secrets.Keys(), func(n string) bool {
 				return strings.HasPrefix(n, ".")
 			}))
 	}

@@ -141,7 +141,7 @@ func (s store) listGenerated(_ context.Context, _ api.Reader, q api.StackQuery) 
 		}
 	}
 	if q.Stack != "" && len(all) == 0 && v.Stacks.Ref(q.Stack) == nil {
-		return nil, api.NotFoundf("stack", q.Stack, control.Keys(v.Stacks))
+		return nil, api.NotFoundf("stack", q.Stack, v.Stacks.Keys())
 	}
 	return all, nil
 }

@@ -268,7 +268,7 @@ func adoptionChanges(s control.State, op api.Operation, vols []state.Volume) (st
 		return nil, err
 	}
 	if v.Nodes.Ref(op.Node) == nil {
-		return nil, api.NotFoundf("node", op.Node, control.Keys(v.Nodes))
+		return nil, api.NotFoundf("node", op.Node, v.Nodes.Keys())
 	}
 	stack, _ := v.Stacks.Get(op.Stack)
 	listed := v.ListedNode(&stack.Value)

@@ -9,7 +9,6 @@ import (
 	"strconv"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/disk/volume"
 	"github.com/gitopsd/gitopsd/cluster/tasks/taskops"
 	"github.com/gitopsd/gitopsd/reconcile/release/images"
@@ -27,7 +26,7 @@ func runningStack(v *state.View, name string) (stack manifest.Stack, commit stri
 	applied := stored.Value.Applied
 	switch {
 	case !exists:
-		return stack, "", api.NotFoundf("stack", name, control.Keys(v.Stacks))
+		return stack, "", api.NotFoundf("stack", name, v.Stacks.Keys())
 	case applied == nil || stored.Value.Removing:
 		return stack, "", api.Conflictf("stack %s is not deployed; see `gitopsctl status %[1]s`", name)
 	}

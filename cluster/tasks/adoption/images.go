@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/reconcile/placement/team"
 )
@@ -33,7 +32,7 @@ func (h handlers) importDigest(ctx context.Context, _ api.Reader, q api.DigestIm
 	case api.CallerOf(ctx).Node != "":
 		return nil, errNodeImport
 	case !exists:
-		return nil, api.NotFoundf("stack", q.Stack, control.Keys(h.View().Stacks))
+		return nil, api.NotFoundf("stack", q.Stack, h.View().Stacks.Keys())
 	}
 	return func(ctx context.Context, _ io.Reader, out io.Writer) error {
 		ctx, cancel := context.WithTimeout(ctx, pullTimeout)

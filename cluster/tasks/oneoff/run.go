@@ -34,7 +34,7 @@ func (c commands) beginOneOff(ctx context.Context, r feature.Request) (api.Resul
 	v := c.View()
 	e, ok := v.Stacks.Get(r.Stack)
 	if !ok {
-		return api.Result{}, api.NotFoundf("stack", r.Stack, control.Keys(v.Stacks))
+		return api.Result{}, api.NotFoundf("stack", r.Stack, v.Stacks.Keys())
 	}
 	stack := &e.Value
 	key := state.ServiceKey(r.Stack, r.Service)

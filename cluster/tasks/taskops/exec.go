@@ -7,7 +7,6 @@ import (
 	"path/filepath"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/cluster/control/peer"
 	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
@@ -130,7 +129,7 @@ func terminalSizes(ctx context.Context, req api.ExecRequest, streams api.ExecStr
 func (c Containers) findContainer(ctx context.Context, task, name string) (runtime.Container, error) {
 	v := c.View()
 	if _, ok := v.Tasks.Get(task); !ok {
-		return runtime.Container{}, api.NotFoundf("task", task, control.Keys(v.Tasks))
+		return runtime.Container{}, api.NotFoundf("task", task, v.Tasks.Keys())
 	}
 	container, err := c.Worker.Container(ctx, task, name)
 	if errors.Is(err, runtime.ErrNotFound) {

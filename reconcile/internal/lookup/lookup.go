@@ -25,21 +25,23 @@ func StackName(key string) string {
 	return stack
 }
 
-func find[T state.Object](t state.Table[T], key string, empty *T) *T {
-	if e := t.Ref(key); e != nil {
+func valueOr[T any](e *state.Entry[T], empty *T) *T {
+	if e != nil {
 		return &e.Value
 	}
 	return empty
 }
 
 // Stack returns the named stack.
-func Stack(v *state.View, name string) *state.Stack { return find(v.Stacks, name, &noStack) }
+func Stack(v *state.View, name string) *state.Stack { return valueOr(v.Stacks.Ref(name), &noStack) }
 
 // Service returns the service with a key.
-func Service(v *state.View, key string) *state.Service { return find(v.Services, key, &noService) }
+func Service(v *state.View, key string) *state.Service {
+	return valueOr(v.Services.Ref(key), &noService)
+}
 
 // Report returns the report on a task.
-func Report(v *state.View, task string) *state.Report { return find(v.Reports, task, &noReport) }
+func Report(v *state.View, task string) *state.Report { return valueOr(v.Reports.Ref(task), &noReport) }
 
 // Release returns the release that a stack's Applied or Stable field refers to.
 func Release(v *state.View, of *state.Applied) *state.Release {
@@ -51,7 +53,7 @@ func Release(v *state.View, of *state.Applied) *state.Release {
 
 // ReleaseByHash returns a stored release.
 func ReleaseByHash(v *state.View, hash string) *state.Release {
-	return find(v.Releases, hash, &noRelease)
+	return valueOr(v.Releases.Ref(hash), &noRelease)
 }
 
 // Applied returns the applied release of the named stack.
