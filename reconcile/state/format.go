@@ -19,9 +19,9 @@ package state
 //	12 polled sites, local stops, jobs before a refresh
 //	13 refreshes as releases, weighted routes, image checks of jobs
 //	14 incidents, checks of commits, ejected stacks, settings of sources
-//	15 unreleased: missing inputs, the programs of ejected stacks, workers outside the pool, the releases of checkpoints,
-//	   gaps of updates
-const Format = 15
+//	15 missing inputs, the programs of ejected stacks, workers outside the pool, the releases of checkpoints, gaps of updates
+//	16 unreleased
+const Format = 16
 
 // OldestPeerFormat is the oldest log format whose agents may run beside this build. While the log is older, the leader
 // waits for them to be upgraded. Stored data of every format still opens.
