@@ -9,7 +9,7 @@ permissions:
   contents: read
 
 jobs:
-  # .ci/run defines what must pass. Its stages smoke and histories need Debian 12, so they run only before a release.
+  # .ci/run defines what must pass. Its stages smoke, renderer and histories need Debian 12, so they run only before a release.
   # The make targets add what does not fit into its budget.
   check:
     runs-on: ubuntu-latest
