@@ -9,7 +9,7 @@ import (
 
 	"github.com/cockroachdb/datadriven"
 
-	"github.com/gitopsd/gitopsd/fixtures/kit/scenario"
+	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/service/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -453,7 +453,7 @@ func (h *host) perform(a converge.Action) {
 		for _, c := range h.a.Spec.Containers {
 			h.containers = append(h.containers, converge.Container{
 				ID: fmt.Sprintf("%s.%d", c.Name, a.Attempt), Task: a.Task, Name: c.Name, Attempt: a.Attempt, Streak: a.Streak, Failures: a.Failures,
-				Digest: "sha256:" + c.Name, Phase: converge.Created, Limits: scenario.Enforced(c.Resources), Asked: c.Resources.Live(), Init: c.InitContainer,
+				Digest: "sha256:" + c.Name, Phase: converge.Created, Limits: statetest.Enforced(c.Resources), Asked: c.Resources.Live(), Init: c.InitContainer,
 			})
 		}
 		h.mem.Network, h.mem.Health, h.mem.Beside, h.mem.Why = true, state.HealthUnknown, nil, ""
@@ -502,7 +502,7 @@ func (h *host) perform(a converge.Action) {
 		}
 	case converge.Limit:
 		h.each(func(c *converge.Container) {
-			c.Limits, c.Asked = scenario.Enforced(h.a.Spec.Main().Resources), h.a.Spec.Main().Resources.Live()
+			c.Limits, c.Asked = statetest.Enforced(h.a.Spec.Main().Resources), h.a.Spec.Main().Resources.Live()
 		})
 	case converge.Resume:
 		h.each(func(c *converge.Container) {
