@@ -60,8 +60,10 @@ func checkCommand(words []string) error {
 // Every command in the recorded output of the scenarios can be pasted. The scripts check their own next steps.
 func TestAdviceOfScenarios(t *testing.T) {
 	total := 0
-	for _, root := range []string{"../../reconcile/decide/testdata", "../../reconcile/decide/moves_test.golden"} {
-		err := filepath.WalkDir(root, func(path string, entry fs.DirEntry, err error) error {
+	for _, root := range []string{
+		"accept/testdata", "data/testdata", "sites/testdata", "volumes/testdata", "decide/testdata", "decide/moves_test.golden",
+	} {
+		err := filepath.WalkDir(filepath.Join("../../reconcile", root), func(path string, entry fs.DirEntry, err error) error {
 			if err != nil || entry.IsDir() {
 				return err
 			}

@@ -5,47 +5,48 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gitopsd/gitopsd/fixtures/kit/world"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
 // newFullCluster runs three tasks of a service that wants six. Each node has room for one.
-func newFullCluster(t *testing.T, words string) (r *releaseWorld, stack func(image string) string) {
+func newFullCluster(t *testing.T, words string) (r *world.Shop, stack func(image string) string) {
 	stack = func(image string) string {
 		return "shop\n web " + image + " autoscale=1..6 reserve=5GiB deadline=30s " + words
 	}
-	r = newReleaseWorld(t, stack("web:1"))
-	r.do("load shop/web 60 for=1m", "")
-	r.expectImages("web:1 web:1 web:1")
-	r.expectText(r.do("status", ""), "web 3/6")
+	r = world.NewShop(t, stack("web:1"))
+	r.Do("load shop/web 60 for=1m", "")
+	expectImages(r, "web:1 web:1 web:1")
+	r.ExpectText(r.Do("status", ""), "web 3/6")
 	return r, stack
 }
 
-func (r *releaseWorld) expectImages(want string) {
-	r.t.Helper()
+func expectImages(r *world.Shop, want string) {
+	r.T.Helper()
 	var got []string
-	for _, t := range r.tasksOf("web") {
-		got = append(got, r.image(t.Spec))
+	for _, t := range r.TasksOf("web") {
+		got = append(got, r.Image(t.Spec))
 	}
 	if strings.Join(got, " ") != want {
-		r.t.Fatalf("web runs %q, want %s\n%s%s", got, want, r.do("status", ""), r.do("tasks", ""))
+		r.T.Fatalf("web runs %q, want %s\n%s%s", got, want, r.Do("status", ""), r.Do("tasks", ""))
 	}
 }
 
 // leastServing lets a rollout run, and returns the lowest number of tasks that served meanwhile.
-func (r *releaseWorld) leastServing() int {
-	least := len(r.tasksOf("web"))
+func leastServing(r *world.Shop) int {
+	least := len(r.TasksOf("web"))
 	for range 100 {
-		r.do("decide", "")
+		r.Do("decide", "")
 		serving := 0
-		for _, t := range r.tasksOf("web") {
-			if report, _ := r.view().Reports.Get(t.ID); report.Value.Ready() {
+		for _, t := range r.TasksOf("web") {
+			if report, _ := r.View().Reports.Get(t.ID); report.Value.Ready() {
 				serving++
 			}
 		}
 		least = min(least, serving)
-		r.nodes()
-		r.now = r.now.Add(time.Second)
+		r.Nodes()
+		r.Now = r.Now.Add(time.Second)
 	}
 	return least
 }
@@ -54,53 +55,53 @@ func TestUpdateReplacesTheTasksThatFit(t *testing.T) {
 	for _, words := range []string{"", "parallelism=3 min-available=2", "parallelism=3 max-unavailable=1"} {
 		t.Run(words, func(t *testing.T) {
 			r, stack := newFullCluster(t, words)
-			r.do("commit c9", stack("web:2"))
-			if least := r.leastServing(); least != 2 {
+			r.Do("commit c9", stack("web:2"))
+			if least := leastServing(r); least != 2 {
 				t.Errorf("%d tasks served at the least, want 2", least)
 			}
-			r.expect("")
-			r.expectImages("web:2 web:2 web:2")
-			r.expectText(r.do("status", ""), catalog.TaskUnplaced)
+			r.Expect("")
+			expectImages(r, "web:2 web:2 web:2")
+			r.ExpectText(r.Do("status", ""), catalog.TaskUnplaced)
 		})
 	}
 }
 
 func TestBrokenUpdateRollsBackInAFullCluster(t *testing.T) {
 	r, stack := newFullCluster(t, "")
-	r.deploy(stack("crash:2"), "shop RolledBack")
-	r.expectImages("web:1 web:1 web:1")
-	r.expectText(r.do("status", ""), "exited with code 1")
+	r.Deploy(stack("crash:2"), "shop RolledBack")
+	expectImages(r, "web:1 web:1 web:1")
+	r.ExpectText(r.Do("status", ""), "exited with code 1")
 }
 
 func TestFullClusterKeepsOrderAndBudget(t *testing.T) {
 	for words, outcome := range map[string]string{"order=start-first": "shop RolledBack", "min-available=3": "shop Stalled"} {
 		t.Run(words, func(t *testing.T) {
 			r, stack := newFullCluster(t, words)
-			r.do("commit c9", stack("web:2"))
-			if least := r.leastServing(); least != 3 {
+			r.Do("commit c9", stack("web:2"))
+			if least := leastServing(r); least != 3 {
 				t.Errorf("only %d tasks served", least)
 			}
-			r.expect(outcome)
-			r.expectImages("web:1 web:1 web:1")
+			r.Expect(outcome)
+			expectImages(r, "web:1 web:1 web:1")
 		})
 	}
 }
 
 func TestCanaryOutlastsALackOfRoom(t *testing.T) {
 	const words = " autoscale=2..6 reserve=5GiB deadline=30s canary=1,promote"
-	r := newReleaseWorld(t, "shop\n web web:1"+words)
-	r.deploy("shop\n web web:2"+words, "shop open")
-	r.do("load shop/web 60 for=1m", "")
-	r.expect("shop open")
-	svc := r.view().Services.Ref("shop/web").Value
+	r := world.NewShop(t, "shop\n web web:1"+words)
+	r.Deploy("shop\n web web:2"+words, "shop open")
+	r.Do("load shop/web 60 for=1m", "")
+	r.Expect("shop open")
+	svc := r.View().Services.Ref("shop/web").Value
 	if svc.Step == state.StepPaused || svc.Reason.ID != catalog.TaskUnplaced {
 		t.Errorf("the canary is %s with the reason %q, want it to go on and to ask for room", svc.Step, svc.Reason)
 	}
-	r.do("node n4 block=10.4.0.0/20", "")
-	r.expect("shop open")
-	r.do("promote shop/web", "")
-	r.expect("")
-	r.expectImages("web:2 web:2 web:2 web:2")
+	r.Do("node n4 block=10.4.0.0/20", "")
+	r.Expect("shop open")
+	r.Do("promote shop/web", "")
+	r.Expect("")
+	expectImages(r, "web:2 web:2 web:2 web:2")
 }
 
 // The three slots that never had a task do not hold up the first drain. The slot that it empties holds up the second.
@@ -110,9 +111,9 @@ func TestDrainsOfAFullClusterKeepTheBudget(t *testing.T) {
 			t.Run(budget+" "+nodes, func(t *testing.T) {
 				r, _ := newFullCluster(t, budget)
 				for node := range strings.FieldsSeq(nodes) {
-					r.do("available "+node+" drain", "")
-					r.leastServing()
-					r.expectImages("web:1 web:1")
+					r.Do("available "+node+" drain", "")
+					leastServing(r)
+					expectImages(r, "web:1 web:1")
 				}
 			})
 		}

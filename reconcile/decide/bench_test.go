@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
+	"github.com/gitopsd/gitopsd/fixtures/kit/world"
 	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/decide"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
@@ -140,14 +141,14 @@ func BenchmarkDecideRollouts(b *testing.B) {
 }
 
 // fleet is a cluster of 500 nodes with 50,000 tasks.
-var fleet = sync.OnceValue(func() *world { return newFleet(500, 1000, 10) })
+var fleet = sync.OnceValue(func() *world.World { return newFleet(500, 1000, 10) })
 
 // newFleet is a cluster of nodes with stacks of five services of so many replicas each, all ready, and each stack on a network of its own.
-func newFleet(nodes, stacks, replicas int) *world {
-	w := &world{state: newCurrentState(), now: time.Unix(1_700_000_000, 0).UTC()}
+func newFleet(nodes, stacks, replicas int) *world.World {
+	w := &world.World{State: newCurrentState(), Now: time.Unix(1_700_000_000, 0).UTC()}
 	try := func(items ...state.Item) {
-		w.now = w.now.Add(time.Second)
-		if res, err := w.state.Try(w.now, items); err != nil || len(res.Refused) > 0 {
+		w.Now = w.Now.Add(time.Second)
+		if res, err := w.State.Try(w.Now, items); err != nil || len(res.Refused) > 0 {
 			panic(fmt.Sprint(err, res.Refused))
 		}
 	}
@@ -171,24 +172,24 @@ func newFleet(nodes, stacks, replicas int) *world {
 		b.Stacks = append(b.Stacks, st)
 		b.Found = append(b.Found, manifest.FoundStack{Name: st.Name, Dir: st.Name})
 	}
-	plan := accept.Revision(w.view(), accept.Intake{Source: "src", Bundle: b})
+	plan := accept.Revision(w.View(), accept.Intake{Source: "src", Bundle: b})
 	try(plan.Items...)
 	for range 20 {
-		w.now = w.now.Add(10 * time.Second)
-		plan := decide.Decide(w.view(), w.time())
+		w.Now = w.Now.Add(10 * time.Second)
+		plan := decide.Decide(w.View(), w.Time())
 		if plan.Empty() {
 			break
 		}
 		try(plan.Items...)
 		var reports []state.Item
-		for id, t := range w.view().Tasks.All() {
-			if _, told := w.view().Reports.Get(id); !told {
+		for id, t := range w.View().Tasks.All() {
+			if _, told := w.View().Reports.Get(id); !told {
 				reports = append(reports, state.Item{state.Set(id, state.Report{Node: t.Value.Node, Phase: state.PhaseRunning, Health: state.HealthHealthy, Attempt: 1})})
 			}
 		}
 		try(reports...)
 	}
-	if n := w.view().Tasks.Len(); n != 5*stacks*replicas {
+	if n := w.View().Tasks.Len(); n != 5*stacks*replicas {
 		panic(fmt.Sprintf("%d tasks", n))
 	}
 	return w
@@ -204,7 +205,7 @@ func BenchmarkReplica(b *testing.B) {
 		return float64(m.HeapAlloc) / (1 << 20)
 	}
 	before := heap()
-	s := state.Fork(newFleet(1000, 5000, 4).view())
+	s := state.Fork(newFleet(1000, 5000, 4).View())
 	snapshot := 0
 	for line := range s.Freeze().Lines() {
 		snapshot += len(line) + 1
@@ -237,7 +238,7 @@ func BenchmarkReplica(b *testing.B) {
 // many steps the plan should have.
 func benchmarkLeader(b *testing.B, change func(s *state.State, i int) (steps int)) {
 	w := fleet()
-	s, now := state.Fork(w.view()), w.time()
+	s, now := state.Fork(w.View()), w.Time()
 	ix := decide.NewIndex(s.View())
 	decided := s.View().Index
 	look := func(want int) {
@@ -315,10 +316,10 @@ func BenchmarkDecideNothing(b *testing.B) {
 // BenchmarkDecideAll is a full pass over all stacks of a fleet that is as it should be. The target is 200 ms.
 func BenchmarkDecideAll(b *testing.B) {
 	w := fleet()
-	ix := decide.NewIndex(w.view())
+	ix := decide.NewIndex(w.View())
 	b.ReportAllocs()
 	for b.Loop() {
-		if p := ix.Decide(w.time()); !p.Empty() {
+		if p := ix.Decide(w.Time()); !p.Empty() {
 			b.Fatalf("%+v", p.Steps[:min(3, len(p.Steps))])
 		}
 	}

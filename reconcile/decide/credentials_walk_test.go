@@ -9,8 +9,7 @@ import (
 
 	"github.com/cockroachdb/datadriven"
 
-	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
-	"github.com/gitopsd/gitopsd/reconcile/accept"
+	"github.com/gitopsd/gitopsd/fixtures/kit/world"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -29,13 +28,13 @@ func TestRotationsAmongOtherChanges(t *testing.T) {
 }
 
 func walkWithLeases(t *testing.T, random *rand.Rand, policy string) {
-	w := &world{t: t, state: statetest.New(), now: time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC), last: map[string]accept.Intake{}}
+	w := world.New(t)
 	run := func(text string) {
 		var d datadriven.TestData
 		line, input, _ := strings.Cut(text, "\n")
 		d.Cmd, d.CmdArgs, _ = datadriven.ParseLine(line)
 		d.Input = input
-		t.Logf("%s\n%s", text, w.run(t, &d))
+		t.Logf("%s\n%s", text, w.Run(t, &d))
 	}
 	commits := 0
 	commit := func(image string) string {
@@ -49,8 +48,8 @@ func walkWithLeases(t *testing.T, random *rand.Rand, policy string) {
 		run(text)
 	}
 	serving := func() (tasks []state.Task) {
-		for id, e := range w.view().TasksOf("shop/web") {
-			if r, _ := w.view().Reports.Get(id); r.Value.Ready() && e.Value.Desired == state.DesiredRun {
+		for id, e := range w.View().TasksOf("shop/web") {
+			if r, _ := w.View().Reports.Get(id); r.Value.Ready() && e.Value.Desired == state.DesiredRun {
 				tasks = append(tasks, e.Value)
 			}
 		}
@@ -65,9 +64,9 @@ func walkWithLeases(t *testing.T, random *rand.Rand, policy string) {
 		for range random.IntN(8) {
 			run("decide")
 			if random.IntN(3) > 0 {
-				w.nodes()
+				w.Nodes()
 			}
-			w.now = w.now.Add(time.Duration(random.IntN(4)) * time.Second)
+			w.Now = w.Now.Add(time.Duration(random.IntN(4)) * time.Second)
 			if strings.HasPrefix(policy, "order=start-first") && len(serving()) < 3 {
 				run("tasks")
 				t.Fatalf("%s: a slot does not serve", policy)
@@ -77,16 +76,16 @@ func walkWithLeases(t *testing.T, random *rand.Rand, policy string) {
 	run("settle for=1h")
 	run("tasks")
 	run("status shop")
-	svc, _ := w.view().Services.Get("shop/web")
+	svc, _ := w.View().Services.Get("shop/web")
 	for _, task := range serving() {
-		if task.Credentials < w.view().CredentialsAt(leasedPath)[0].Version && svc.Value.Unrotated.ID == "" {
+		if task.Credentials < w.View().CredentialsAt(world.LeasedPath)[0].Version && svc.Value.Unrotated.ID == "" {
 			t.Errorf("%s: %s has earlier credentials, and nothing reports it", policy, task.ID)
 		}
 	}
 	if why := svc.Value.Unrotated; why.ID != "" && !strings.HasPrefix(policy, "min-available") {
 		t.Errorf("%s: %s", policy, why.Message)
 	}
-	if job, _ := w.view().Services.Get("shop/import"); job.Value.Gen != 1 {
+	if job, _ := w.View().Services.Get("shop/import"); job.Value.Gen != 1 {
 		t.Errorf("the job ran %d times", job.Value.Gen)
 	}
 }

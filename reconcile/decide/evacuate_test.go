@@ -5,13 +5,11 @@ import (
 	"maps"
 	"slices"
 	"testing"
-	"time"
 
 	"github.com/cockroachdb/datadriven"
 	"pgregory.net/rapid"
 
-	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
-	"github.com/gitopsd/gitopsd/reconcile/accept"
+	"github.com/gitopsd/gitopsd/fixtures/kit/world"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -20,20 +18,20 @@ import (
 // no other takes it, a global service is exactly on the nodes that are eligible, data stay where they are, and what is not there says why.
 func TestServicesFollowNodes(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
-		w := &world{t: t, state: statetest.New(), now: time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC), last: map[string]accept.Intake{}}
-		w.run(t, &datadriven.TestData{Cmd: "source", CmdArgs: []datadriven.CmdArg{{Key: "fleet"}, {Key: "yes"}}})
+		w := world.New(t)
+		w.Run(t, &datadriven.TestData{Cmd: "source", CmdArgs: []datadriven.CmdArg{{Key: "fleet"}, {Key: "yes"}}})
 		join := func(i int) {
-			w.put(state.Put(fmt.Sprintf("n%d", i), 0, state.Node{Name: fmt.Sprintf("n%d", i), Block: fmt.Sprintf("10.%d.0.0/20", i), Platform: "linux/amd64", CPU: 4e9, Memory: 1 << 30}))
+			w.Put(state.Put(fmt.Sprintf("n%d", i), 0, state.Node{Name: fmt.Sprintf("n%d", i), Block: fmt.Sprintf("10.%d.0.0/20", i), Platform: "linux/amd64", CPU: 4e9, Memory: 1 << 30}))
 		}
 		count := rapid.IntRange(1, 3).Draw(rt, "nodes")
 		for i := range count {
 			join(i)
 		}
 		order := rapid.SampledFrom([]string{"stop-first", "start-first"}).Draw(rt, "order")
-		w.run(t, &datadriven.TestData{Cmd: "commit", CmdArgs: []datadriven.CmdArg{
+		w.Run(t, &datadriven.TestData{Cmd: "commit", CmdArgs: []datadriven.CmdArg{
 			{Key: "c0"}, {Key: "constrain", Vals: []string{"web", "node.labels.a!=no"}}, {Key: "constrain", Vals: []string{"agent", "node.labels.b!=no"}},
 		}, Input: "shop\n  web web:1 replicas=3 reserve=300MiB order=" + order + "\n  agent agent:1 global\n  db db:1 volume=data"})
-		w.settle(false)
+		w.Settle(false)
 		data := ""
 		for range rapid.IntRange(1, 8).Draw(rt, "changes") {
 			for range rapid.IntRange(1, 2).Draw(rt, "at once") {
@@ -43,7 +41,7 @@ func TestServicesFollowNodes(t *testing.T) {
 					continue
 				}
 				id := fmt.Sprintf("n%d", rapid.IntRange(0, count-1).Draw(rt, "node"))
-				e, _ := w.view().Nodes.Get(id)
+				e, _ := w.View().Nodes.Get(id)
 				n := e.Value
 				n.Labels = maps.Clone(n.Labels)
 				if n.Labels == nil {
@@ -57,18 +55,18 @@ func TestServicesFollowNodes(t *testing.T) {
 				default:
 					n.Labels["b"] = rapid.SampledFrom([]string{"yes", "no"}).Draw(rt, "b")
 				}
-				w.put(state.Put(id, e.Version, n))
+				w.Put(state.Put(id, e.Version, n))
 			}
 			if rapid.Bool().Draw(rt, "settled") {
-				w.settle(false)
-				w.follows(rt, &data)
+				w.Settle(false)
+				follows(w, rt, &data)
 			}
 		}
 	})
 }
 
-func (w *world) follows(rt *rapid.T, data *string) {
-	v := w.view()
+func follows(w *world.World, rt *rapid.T, data *string) {
+	v := w.View()
 	live := map[string][]string{} // nodes of each service's tasks
 	for _, e := range v.Tasks.All() {
 		if e.Value.Desired != state.DesiredStop {

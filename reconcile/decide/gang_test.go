@@ -9,20 +9,19 @@ import (
 	"github.com/cockroachdb/datadriven"
 	"pgregory.net/rapid"
 
-	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
-	"github.com/gitopsd/gitopsd/reconcile/accept"
+	"github.com/gitopsd/gitopsd/fixtures/kit/world"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
 // Gangs that compete for the same nodes never hold or run a part of their tasks, and each one that fits alone completes.
 func TestGangsNeverDeadlock(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
-		w := &world{t: t, state: statetest.New(), now: time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC), last: map[string]accept.Intake{}}
-		w.run(t, &datadriven.TestData{Cmd: "source", CmdArgs: []datadriven.CmdArg{{Key: "fleet"}, {Key: "yes"}}})
+		w := world.New(t)
+		w.Run(t, &datadriven.TestData{Cmd: "source", CmdArgs: []datadriven.CmdArg{{Key: "fleet"}, {Key: "yes"}}})
 		nodes := rapid.IntRange(1, 3).Draw(rt, "nodes") // with room for two tasks each
 		for i := range nodes {
 			name := fmt.Sprint("n", i)
-			w.put(state.Put(name, 0, state.Node{Name: name, Block: fmt.Sprintf("10.%d.0.0/20", i), Platform: "linux/amd64", CPU: 4e9, Memory: 1 << 30}))
+			w.Put(state.Put(name, 0, state.Node{Name: name, Block: fmt.Sprintf("10.%d.0.0/20", i), Platform: "linux/amd64", CPU: 4e9, Memory: 1 << 30}))
 		}
 		stacks, sizes := []string{"x", "y", "z"}, map[string]int{}
 		for _, stack := range stacks {
@@ -39,14 +38,14 @@ func TestGangsNeverDeadlock(t *testing.T) {
 					d.CmdArgs = append(d.CmdArgs, datadriven.CmdArg{Key: "gang", Vals: []string{service}}, datadriven.CmdArg{Key: "priority", Vals: []string{service, priority}})
 				}
 			}
-			w.commit(d)
+			w.Commit(d)
 			for round, isAtRest := 0, false; !isAtRest; round++ {
-				if isAtRest = w.rounds(rt, 1, &decided, wakes); round > 300 {
+				if isAtRest = decideInRounds(w, rt, 1, &decided, wakes); round > 300 {
 					rt.Fatal("it never comes to rest")
 				}
 				created, run := map[string]int{}, map[string]int{}
-				for _, e := range w.view().Tasks.All() {
-					if task := e.Value; strings.HasSuffix(w.image(task.Spec), fmt.Sprint(":", version)) {
+				for _, e := range w.View().Tasks.All() {
+					if task := e.Value; strings.HasSuffix(w.Image(task.Spec), fmt.Sprint(":", version)) {
 						if created[task.Stack]++; task.Desired == state.DesiredRun {
 							run[task.Stack]++
 						}

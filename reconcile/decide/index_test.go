@@ -9,6 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
+	"github.com/gitopsd/gitopsd/fixtures/kit/world"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/decide"
@@ -128,13 +129,13 @@ func TestIndexFollowsTheView(t *testing.T) {
 				rt.Fatalf("due are %v, by a new index %v", names, fresh)
 			}
 			have, want := carried.DecideStacks(names, at), decide.NewIndex(v).DecideStacks(names, at)
-			if !samePlan(have, want) {
+			if !world.SamePlan(have, want) {
 				rt.Fatalf("the plans differ:\n%+v\n%+v", have, want)
 			}
 			if differs := carried.Differs(); differs != "" {
 				rt.Fatalf("deciding left something: %s", differs)
 			}
-			if have, want := carried.Decide(at), decide.Decide(v, at); !samePlan(have, want) {
+			if have, want := carried.Decide(at), decide.Decide(v, at); !world.SamePlan(have, want) {
 				rt.Fatalf("deciding all, the plans differ:\n%+v\n%+v", have, want)
 			}
 			if differs := carried.Differs(); differs != "" {

@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/datadriven"
 	"pgregory.net/rapid"
 
+	"github.com/gitopsd/gitopsd/fixtures/kit/world"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/operate"
 	"github.com/gitopsd/gitopsd/reconcile/placement/nodes"
@@ -25,61 +26,61 @@ func TestServicesOutliveNodes(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		nodeCount := rapid.IntRange(2, 6).Draw(rt, "nodes")
 		w := newWorld(t, nodeCount, 20)
-		w.run(t, &datadriven.TestData{Cmd: "commit", CmdArgs: []datadriven.CmdArg{{Key: "c0"}}, Input: shopOf(0)})
-		w.settle(false)
+		w.Run(t, &datadriven.TestData{Cmd: "commit", CmdArgs: []datadriven.CmdArg{{Key: "c0"}}, Input: shopOf(0)})
+		w.Settle(false)
 		data := ""
-		w.outlives(rt, &data)
+		outlives(w, rt, &data)
 		for i := range rapid.IntRange(1, 12).Draw(rt, "events") {
 			id := fmt.Sprintf("n%d", rapid.IntRange(1, nodeCount).Draw(rt, "node"))
-			e, there := w.view().Nodes.Get(id)
+			e, there := w.View().Nodes.Get(id)
 			switch kind := rapid.IntRange(0, 9).Draw(rt, "kind"); {
 			case !there:
-			case kind < 3 && w.away(id):
-				w.sighted(nodes.Sighting{Node: id, Presence: nodes.PresenceAlive})
+			case kind < 3 && w.Away(id):
+				sighted(w, nodes.Sighting{Node: id, Presence: nodes.PresenceAlive})
 			case kind < 6:
-				if up := w.up(); len(up) > 1 { // who would decide?
-					w.sighted(nodes.Sighting{Node: id, Presence: nodes.PresenceGone, For: time.Minute})
+				if up := up(w); len(up) > 1 { // who would decide?
+					sighted(w, nodes.Sighting{Node: id, Presence: nodes.PresenceGone, For: time.Minute})
 				}
 			case kind == 6 && e.Value.Gone != nil:
-				item, _, err := operate.ConfirmGone(w.view(), id)
+				item, _, err := operate.ConfirmGone(w.View(), id)
 				if err != nil {
 					rt.Fatal(err)
 				}
 				if len(item) > 0 {
-					w.put(item...)
+					w.Put(item...)
 				}
-			case kind == 7 && len(w.up()) > 1:
-				if item, _, err := operate.RemoveNode(w.view(), id, rapid.Bool().Draw(rt, "force"), w.time()); err == nil {
-					w.put(item...)
+			case kind == 7 && len(up(w)) > 1:
+				if item, _, err := operate.RemoveNode(w.View(), id, rapid.Bool().Draw(rt, "force"), w.Time()); err == nil {
+					w.Put(item...)
 				}
 			case kind == 8:
-				w.run(t, &datadriven.TestData{Cmd: "commit", CmdArgs: []datadriven.CmdArg{{Key: fmt.Sprintf("c%d", i+1)}}, Input: shopOf(i + 1)})
-			case kind == 9 && !slices.Contains(w.up(), data):
-				for key, vol := range w.view().Volumes.All() {
-					w.put(state.Delete[state.Volume](key, vol.Version))
+				w.Run(t, &datadriven.TestData{Cmd: "commit", CmdArgs: []datadriven.CmdArg{{Key: fmt.Sprintf("c%d", i+1)}}, Input: shopOf(i + 1)})
+			case kind == 9 && !slices.Contains(up(w), data):
+				for key, vol := range w.View().Volumes.All() {
+					w.Put(state.Delete[state.Volume](key, vol.Version))
 				}
 				data = ""
 			default:
-				w.now = w.now.Add(time.Minute)
+				w.Now = w.Now.Add(time.Minute)
 			}
 			if rapid.Bool().Draw(rt, "settled") {
-				w.settle(false)
-				w.outlives(rt, &data)
+				w.Settle(false)
+				outlives(w, rt, &data)
 			}
 		}
-		for _, e := range w.view().Nodes.All() {
-			w.sighted(nodes.Sighting{Node: e.Value.Name, Presence: nodes.PresenceAlive})
+		for _, e := range w.View().Nodes.All() {
+			sighted(w, nodes.Sighting{Node: e.Value.Name, Presence: nodes.PresenceAlive})
 		}
-		w.settle(false)
-		w.outlives(rt, &data)
-		for _, st := range status.All(w.view()) {
-			gone := data != "" && !slices.Contains(w.up(), data) // the node that has the data was removed
+		w.Settle(false)
+		outlives(w, rt, &data)
+		for _, st := range status.All(w.View()) {
+			gone := data != "" && !slices.Contains(up(w), data) // the node that has the data was removed
 			if !st.Ready && !(gone && st.Health == status.Missing) {
 				rt.Fatalf("all are back: %s %s %v %v", st.Sync, st.Health, st.Outcome, st.Reasons)
 			}
 		}
-		if strings.Contains(w.out.String(), "BUG") {
-			rt.Fatal(w.out.String())
+		if strings.Contains(w.Out.String(), "BUG") {
+			rt.Fatal(w.Out.String())
 		}
 	})
 }
@@ -88,9 +89,9 @@ func shopOf(version int) string {
 	return fmt.Sprintf("shop\n  web web:%d replicas=4\n  agent agent:%d global\n  db db:%d volume=data", version/2, version, version)
 }
 
-func (w *world) up() []string {
+func up(w *world.World) []string {
 	var out []string
-	for id, e := range w.view().Nodes.All() {
+	for id, e := range w.View().Nodes.All() {
 		if e.Value.Gone == nil {
 			out = append(out, id)
 		}
@@ -99,14 +100,14 @@ func (w *world) up() []string {
 }
 
 // sighted has the leader take in what gossip says of a node, with nothing new of the others.
-func (w *world) sighted(s nodes.Sighting) {
-	w.t.Helper()
-	p, _ := nodes.Observe(w.view(), []nodes.Sighting{s}, w.time())
-	w.propose(p)
+func sighted(w *world.World, s nodes.Sighting) {
+	w.T.Helper()
+	p, _ := nodes.Observe(w.View(), []nodes.Sighting{s}, w.Time())
+	w.Propose(p)
 }
 
-func (w *world) outlives(rt *rapid.T, data *string) {
-	v, up := w.view(), w.up()
+func outlives(w *world.World, rt *rapid.T, data *string) {
+	v, up := w.View(), up(w)
 	live := map[string][]string{}
 	for id, e := range v.Tasks.All() {
 		n, known := v.Nodes.Get(e.Value.Node)
@@ -166,36 +167,36 @@ func TestManyNodesAreHeld(t *testing.T) {
 		w := newWorld(t, nodeCount, 24)
 		went := map[string]time.Time{}
 		for range rapid.IntRange(1, 6).Draw(rt, "rounds") {
-			w.now = w.now.Add(time.Duration(rapid.IntRange(1, 40).Draw(rt, "seconds")) * time.Second)
+			w.Now = w.Now.Add(time.Duration(rapid.IntRange(1, 40).Draw(rt, "seconds")) * time.Second)
 			var seen []nodes.Sighting
 			for _, i := range rapid.SliceOfNDistinct(rapid.IntRange(1, nodeCount), 1, 4, rapid.ID[int]).Draw(rt, "go") {
 				id := fmt.Sprintf("n%d", i)
 				seen = append(seen, nodes.Sighting{Node: id, Presence: nodes.PresenceGone, For: time.Second})
 				if went[id].IsZero() {
-					went[id] = w.now
+					went[id] = w.Now
 				}
 			}
-			p, wake := nodes.Observe(w.view(), seen, w.time())
-			w.propose(p)
-			if again, _ := nodes.Observe(w.view(), seen, w.time()); !again.Empty() || !wake.IsZero() {
+			p, wake := nodes.Observe(w.View(), seen, w.Time())
+			w.Propose(p)
+			if again, _ := nodes.Observe(w.View(), seen, w.Time()); !again.Empty() || !wake.IsZero() {
 				rt.Fatalf("seen again, it changes %d nodes; ask again at %s", len(again.Items), wake)
 			}
 			together := 0
 			for _, at := range went {
-				if w.now.Before(at.Add(30 * time.Second)) {
+				if w.Now.Before(at.Add(30 * time.Second)) {
 					together++
 				}
 			}
 			many := together >= 2 && together*5 > nodeCount
 			for id, at := range went {
-				e, _ := w.view().Nodes.Get(id)
+				e, _ := w.View().Nodes.Get(id)
 				switch g := e.Value.Gone; {
 				case g == nil:
 					rt.Fatalf("%s is not gone", id)
-				case at.Equal(w.now) && g.Held != many:
+				case at.Equal(w.Now) && g.Held != many:
 					rt.Fatalf("%s went with %d of %d within half a minute, held is %v", id, together, nodeCount, g.Held)
-				case together > 1 && many && slices.ContainsFunc(seen, func(s nodes.Sighting) bool { return went[s.Node].Equal(w.now) }) && w.now.Before(at.Add(30*time.Second)) && !g.Held:
-					rt.Fatalf("%s went %s before many others, and is not held", id, w.now.Sub(at))
+				case together > 1 && many && slices.ContainsFunc(seen, func(s nodes.Sighting) bool { return went[s.Node].Equal(w.Now) }) && w.Now.Before(at.Add(30*time.Second)) && !g.Held:
+					rt.Fatalf("%s went %s before many others, and is not held", id, w.Now.Sub(at))
 				}
 			}
 		}
@@ -205,27 +206,27 @@ func TestManyNodesAreHeld(t *testing.T) {
 // What is forgotten with a node that was removed is forgotten for good, also of services that Git does not name any more and that stay.
 func TestCollectForgetsRemovedNodes(t *testing.T) {
 	w := newWorld(t, 2, 24)
-	w.run(t, &datadriven.TestData{Cmd: "commit", CmdArgs: []datadriven.CmdArg{{Key: "c0"}}, Input: "shop prune=off\n  web web:1 volume=data\n  www www:1"})
-	w.settle(false)
-	w.run(t, &datadriven.TestData{Cmd: "commit", CmdArgs: []datadriven.CmdArg{{Key: "c1"}}, Input: "shop prune=off\n  www www:1"})
-	w.settle(false)
-	at, _ := w.view().Tasks.Get("shop/web.1.1")
-	item, _, err := operate.RemoveNode(w.view(), at.Value.Node, true, w.time())
+	w.Run(t, &datadriven.TestData{Cmd: "commit", CmdArgs: []datadriven.CmdArg{{Key: "c0"}}, Input: "shop prune=off\n  web web:1 volume=data\n  www www:1"})
+	w.Settle(false)
+	w.Run(t, &datadriven.TestData{Cmd: "commit", CmdArgs: []datadriven.CmdArg{{Key: "c1"}}, Input: "shop prune=off\n  www www:1"})
+	w.Settle(false)
+	at, _ := w.View().Tasks.Get("shop/web.1.1")
+	item, _, err := operate.RemoveNode(w.View(), at.Value.Node, true, w.Time())
 	if err != nil {
 		t.Fatal(err)
 	}
 	key := state.VolumeKey(at.Value.Node, "volume", "shop_data")
-	vol, _ := w.view().Volumes.Get(key)
+	vol, _ := w.View().Volumes.Get(key)
 	vol.Value.Removing = &state.Reason{ID: catalog.ReasonPrune, Message: "a person said so"}
-	w.put(append(item, state.Put(key, vol.Version, vol.Value))...)
-	w.settle(false)
-	w.propose(gc.Collect(w.view()))
-	if _, there := w.view().Tasks.Get("shop/web.1.1"); there || w.view().Volumes.Len() > 0 {
-		t.Errorf("the task of the removed node is there: %v, and %d volumes", there, w.view().Volumes.Len())
+	w.Put(append(item, state.Put(key, vol.Version, vol.Value))...)
+	w.Settle(false)
+	w.Propose(gc.Collect(w.View()))
+	if _, there := w.View().Tasks.Get("shop/web.1.1"); there || w.View().Volumes.Len() > 0 {
+		t.Errorf("the task of the removed node is there: %v, and %d volumes", there, w.View().Volumes.Len())
 	}
-	if n, _ := w.view().Networks.Get("shop_default"); n.Value.Subnets[at.Value.Node] != "" {
-		w.propose(gc.Collect(w.view()))
-		if n, _ = w.view().Networks.Get("shop_default"); n.Value.Subnets[at.Value.Node] != "" {
+	if n, _ := w.View().Networks.Get("shop_default"); n.Value.Subnets[at.Value.Node] != "" {
+		w.Propose(gc.Collect(w.View()))
+		if n, _ = w.View().Networks.Get("shop_default"); n.Value.Subnets[at.Value.Node] != "" {
 			t.Errorf("its subnet is kept: %v", n.Value.Subnets)
 		}
 	}
@@ -237,19 +238,19 @@ func TestCollectKeepsFormerSecretsThatAreUsed(t *testing.T) {
 	with := func(ref string) state.Spec {
 		return state.Spec{Service: manifest.Service{Name: "web", Containers: []manifest.Container{{Name: "web", Secrets: []manifest.SecretUse{{Secret: "db", Ref: ref}}}}}}
 	}
-	w.put(state.Set("db", state.Secret{Name: "db", Ref: "newest"}), state.Set("old", with("old")), state.Set("newest", with("newest")),
+	w.Put(state.Set("db", state.Secret{Name: "db", Ref: "newest"}), state.Set("old", with("old")), state.Set("newest", with("newest")),
 		state.Set(state.FormerSecret("db", "old"), state.Secret{Name: "db", Ref: "old"}), state.Set(state.FormerSecret("db", "older"), state.Secret{Name: "db", Ref: "older"}),
 		state.Set("shop/web", state.Service{Target: "newest", Stable: "old"}))
-	w.propose(gc.Collect(w.view()))
+	w.Propose(gc.Collect(w.View()))
 	var left []string
-	for key := range w.view().Secrets.All() {
+	for key := range w.View().Secrets.All() {
 		left = append(left, key)
 	}
 	if want := []string{".former/db@old", "db"}; !slices.Equal(left, want) {
 		t.Errorf("left are %q, want %q", left, want)
 	}
 	for ref, want := range map[string]string{"old": "old", "newest": "newest", "older": "newest"} {
-		if _, e, ok := w.view().SecretOf(manifest.SecretUse{Secret: "db", Ref: ref}); !ok || e.Value.Ref != want {
+		if _, e, ok := w.View().SecretOf(manifest.SecretUse{Secret: "db", Ref: ref}); !ok || e.Value.Ref != want {
 			t.Errorf("with %s a container gets %s", ref, e.Value.Ref)
 		}
 	}

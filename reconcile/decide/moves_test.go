@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/fixtures/kit/golden"
+	"github.com/gitopsd/gitopsd/fixtures/kit/world"
 	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/decide"
 	"github.com/gitopsd/gitopsd/reconcile/network/endpoints"
@@ -48,7 +49,7 @@ func TestMoves(t *testing.T) {
 					fmt.Fprintf(&out, "%s, %s, %s, %s\n", m.name, order, cmp.Or(data, "no data"), image)
 					settings := " order=" + order + " " + data
 					fill := strings.NewReplacer("OLD", "on-80:1"+settings, "NEW", image+settings).Replace
-					out.WriteString(newPlanWorld(t).recordMove(fill(m.before), fill(m.after)) + "\n")
+					out.WriteString(recordMove(world.ForPlans(t), fill(m.before), fill(m.after)) + "\n")
 				}
 			}
 		}
@@ -57,57 +58,57 @@ func TestMoves(t *testing.T) {
 }
 
 // recordMove deploys two revisions, approves the second, and describes the result.
-func (w *world) recordMove(before, after string) string {
-	w.accept(w.readMove(before))
-	w.settle(false)
-	w.out.Reset()
+func recordMove(w *world.World, before, after string) string {
+	w.Accept(readMove(w, before))
+	w.Settle(false)
+	w.Out.Reset()
 
-	in := w.readMove(after)
-	plan, err := decide.Forecast(w.view(), in, w.time())
+	in := readMove(w, after)
+	plan, err := decide.Forecast(w.View(), in, w.Time())
 	if err != nil {
-		w.t.Fatal(err)
+		w.T.Fatal(err)
 	}
 	for _, s := range plan.Steps {
 		if !s.Changes() {
-			w.say("  plan:    %s %s", s.Action, s.Reason.ID)
+			w.Say("  plan:    %s %s", s.Action, s.Reason.ID)
 		}
 		for _, why := range s.Warnings {
-			w.say("  warning: %s", why.Message)
+			w.Say("  warning: %s", why.Message)
 		}
 	}
 
-	source, _ := w.view().Sources.Get("apps")
+	source, _ := w.View().Sources.Get("apps")
 	source.Value.Approved = in.Bundle.Revision.Commit
-	w.put(state.Set("apps", source.Value))
-	w.propose(accept.Revision(w.view(), in))
-	servers := []string{w.server()}
+	w.Put(state.Set("apps", source.Value))
+	w.Propose(accept.Revision(w.View(), in))
+	servers := []string{serverOf(w)}
 	observe := func() {
-		if now := w.server(); now != servers[len(servers)-1] {
+		if now := serverOf(w); now != servers[len(servers)-1] {
 			servers = append(servers, now)
 		}
 	}
 	for range 60 {
-		w.now = w.now.Add(time.Second)
-		w.propose(w.decide())
+		w.Now = w.Now.Add(time.Second)
+		w.Propose(w.Decide())
 		observe()
-		w.nodes()
+		w.Nodes()
 		observe()
 	}
-	w.settle(false)
+	w.Settle(false)
 	observe()
 
-	for _, st := range status.All(w.view()) {
+	for _, st := range status.All(w.View()) {
 		if st.Name == "shop" || st.Name == "mall" {
-			w.say("  %s:    %s", st.Name, strings.TrimSpace(fmt.Sprint(st.Outcome.Kind, " ", st.Health, " ", st.Outcome.Reason.ID)))
+			w.Say("  %s:    %s", st.Name, strings.TrimSpace(fmt.Sprint(st.Outcome.Kind, " ", st.Health, " ", st.Outcome.Reason.ID)))
 		}
 	}
-	w.say("  serves:  %s", strings.Join(servers, ", then "))
-	return w.out.String()
+	w.Say("  serves:  %s", strings.Join(servers, ", then "))
+	return w.Out.String()
 }
 
 // readMove reads a revision in which all routes have the same host.
-func (w *world) readMove(text string) accept.Intake {
-	in := w.readRevision("apps", text+otherStacks)
+func readMove(w *world.World, text string) accept.Intake {
+	in := w.ReadRevision("apps", text+otherStacks)
 	for _, stack := range in.Bundle.Stacks {
 		for _, svc := range stack.Services {
 			for i := range svc.Routes {
@@ -118,16 +119,16 @@ func (w *world) readMove(text string) accept.Intake {
 	return in
 }
 
-// server returns the service that answers at the route, or else at port 8080.
-func (w *world) server() string {
+// serverOf returns the service that answers at the route, or else at port 8080.
+func serverOf(w *world.World) string {
 	observer := endpoints.Observer{Node: "n1", Reports: map[string]state.Report{}}
-	for id, e := range w.view().Reports.All() {
+	for id, e := range w.View().Reports.All() {
 		observer.Reports[id] = e.Value
 	}
-	for _, r := range routes.List(w.view(), observer, new(routes.Index).Services(w.view())) {
+	for _, r := range routes.List(w.View(), observer, new(routes.Index).Services(w.View())) {
 		if r.ShadowedBy == "" && len(endpoints.Ready(r.Service.Tasks)) > 0 {
 			return r.Service.Key
 		}
 	}
-	return cmp.Or(w.answerAt(8080), "nobody")
+	return cmp.Or(answerAt(w, 8080), "nobody")
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/gitopsd/gitopsd/fixtures/kit/world"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -18,21 +19,21 @@ func TestRollbackAfterARotationRepeatsNoJob(t *testing.T) {
 				const text = "shop%s\n  migrate done:%d job %s\n  web app:%[2]d replicas=2 canary=1,promote %[3]s %s\n  worker app:%[2]d %[3]s %s"
 				return fmt.Sprintf(text, c.stack, version, "secret=db@"+secret+" env.BUILD="+build, c.services)
 			}
-			r := newReleaseWorld(t, shop(1, "1", "a"))
-			r.deploy(shop(2, "1", "a"), "shop open")
-			r.rotate("2", shop(2, "2", "a"), "shop open")
-			r.deploy(shop(2, "2", "b"), "shop open")
-			r.deploy(shop(2, "2", "c"), "shop open") // the first run is no longer retained
-			r.do("abort shop/web", "")
-			r.expect("shop RolledBack")
-			runs := r.lastGen("migrate")
-			r.rollBack("c1")
-			r.expect("")
-			r.expectRunning("web=app:1 worker=app:1")
-			if r.lastGen("migrate") != runs {
-				t.Errorf("the job has run again:\n%s", r.do("tasks", ""))
+			r := world.NewShop(t, shop(1, "1", "a"))
+			r.Deploy(shop(2, "1", "a"), "shop open")
+			rotate(r, "2", shop(2, "2", "a"), "shop open")
+			r.Deploy(shop(2, "2", "b"), "shop open")
+			r.Deploy(shop(2, "2", "c"), "shop open") // the first run is no longer retained
+			r.Do("abort shop/web", "")
+			r.Expect("shop RolledBack")
+			runs := r.LastGen("migrate")
+			r.RollBack("c1")
+			r.Expect("")
+			expectRunning(r, "web=app:1 worker=app:1")
+			if r.LastGen("migrate") != runs {
+				t.Errorf("the job has run again:\n%s", r.Do("tasks", ""))
 			}
-			if ref := r.view().ServiceSpec(r.view().Services.Ref("shop/migrate").Value.Target).Main().Secrets[0].Ref; ref != "2" {
+			if ref := r.View().ServiceSpec(r.View().Services.Ref("shop/migrate").Value.Target).Main().Secrets[0].Ref; ref != "2" {
 				t.Errorf("its next run would get value %s of the secret", ref)
 			}
 		})
@@ -40,19 +41,19 @@ func TestRollbackAfterARotationRepeatsNoJob(t *testing.T) {
 }
 
 func TestStalledRollbackStaysStalledInTheHistory(t *testing.T) {
-	r := newReleaseWorld(t, teamShop(1, "secret=db@1", "action=pause"))
-	r.deploy(teamShop(2, "secret=db@1", "action=pause"), "shop open")
-	r.rotate("2", teamShop(2, "secret=db@2", "action=pause"), "shop open")
-	r.crashes = "shop/worker"
-	r.rollBack("c1")
-	r.expect("shop Stalled")
-	e, _ := r.view().Stacks.Get("shop")
+	r := world.NewShop(t, teamShop(1, "secret=db@1", "action=pause"))
+	r.Deploy(teamShop(2, "secret=db@1", "action=pause"), "shop open")
+	rotate(r, "2", teamShop(2, "secret=db@2", "action=pause"), "shop open")
+	r.Crashes = "shop/worker"
+	r.RollBack("c1")
+	r.Expect("shop Stalled")
+	e, _ := r.View().Stacks.Get("shop")
 	if *e.Value.Applied != *e.Value.Stable {
-		t.Fatalf("the rollback is not to the stable release:\n%s", r.do("status", ""))
+		t.Fatalf("the rollback is not to the stable release:\n%s", r.Do("status", ""))
 	}
-	r.do("unpin shop", "")
-	r.do("again", "")
-	if o := r.stack().History[0]; o.Kind != state.Stalled || !o.Started.Equal(e.Value.Outcome.Started) {
+	r.Do("unpin shop", "")
+	r.Do("again", "")
+	if o := r.Stack().History[0]; o.Kind != state.Stalled || !o.Started.Equal(e.Value.Outcome.Started) {
 		t.Errorf("the history begins with %+v", o)
 	}
 }

@@ -11,8 +11,7 @@ import (
 	"github.com/cockroachdb/datadriven"
 	"pgregory.net/rapid"
 
-	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
-	"github.com/gitopsd/gitopsd/reconcile/accept"
+	"github.com/gitopsd/gitopsd/fixtures/kit/world"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/decide"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -23,11 +22,11 @@ import (
 // deciding all gives, no node has more on it than it can hold, no stack more than its quota, and nothing with data moves.
 func TestSchedulingComesToRest(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
-		w := &world{t: t, state: statetest.New(), now: time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC), last: map[string]accept.Intake{}}
-		w.run(t, &datadriven.TestData{Cmd: "source", CmdArgs: []datadriven.CmdArg{{Key: "fleet"}, {Key: "yes"}}})
+		w := world.New(t)
+		w.Run(t, &datadriven.TestData{Cmd: "source", CmdArgs: []datadriven.CmdArg{{Key: "fleet"}, {Key: "yes"}}})
 		nodes := 0
 		join := func() {
-			w.put(state.Put(fmt.Sprintf("n%d", nodes), 0, state.Node{Name: fmt.Sprintf("n%d", nodes), Block: fmt.Sprintf("10.%d.0.0/20", nodes), Platform: rapid.SampledFrom([]string{"linux/amd64", "linux/amd64", "linux/arm64"}).Draw(rt, "platform"),
+			w.Put(state.Put(fmt.Sprintf("n%d", nodes), 0, state.Node{Name: fmt.Sprintf("n%d", nodes), Block: fmt.Sprintf("10.%d.0.0/20", nodes), Platform: rapid.SampledFrom([]string{"linux/amd64", "linux/amd64", "linux/arm64"}).Draw(rt, "platform"),
 				CPU: 4e9, Memory: 1 << 30}))
 			nodes++
 		}
@@ -66,28 +65,28 @@ func TestSchedulingComesToRest(t *testing.T) {
 				}
 			}
 			d.Input = text.String()
-			w.commit(d)
+			w.Commit(d)
 		}
 		var decided uint64
 		wakes := map[string]time.Time{}
 		data := ""
 		for id := range rapid.IntRange(1, 6).Draw(rt, "changes") {
 			n := fmt.Sprintf("n%d", rapid.IntRange(0, nodes-1).Draw(rt, "node"))
-			e, _ := w.view().Nodes.Get(n)
+			e, _ := w.View().Nodes.Get(n)
 			switch kind := rapid.IntRange(0, 6).Draw(rt, "kind"); {
 			case kind == 0 && nodes < 5:
 				join()
 			case kind == 1:
 				e.Value.Availability = rapid.SampledFrom([]state.Availability{state.Active, state.Paused, state.Drained}).Draw(rt, "availability")
-				w.put(state.Put(n, e.Version, e.Value))
+				w.Put(state.Put(n, e.Version, e.Value))
 			case kind == 2 && e.Value.Gone == nil:
-				e.Value.Gone = &state.Gone{Since: w.now}
-				w.put(state.Put(n, e.Version, e.Value))
+				e.Value.Gone = &state.Gone{Since: w.Now}
+				w.Put(state.Put(n, e.Version, e.Value))
 			case kind == 3:
 				e.Value.Gone = nil
-				w.put(state.Put(n, e.Version, e.Value))
-			case kind == 4 && len(w.from) > 0: // what images run on is found out
-				w.run(t, &datadriven.TestData{Cmd: "again", CmdArgs: []datadriven.CmdArg{{Key: "runs", Vals: []string{
+				w.Put(state.Put(n, e.Version, e.Value))
+			case kind == 4 && len(w.From) > 0: // what images run on is found out
+				w.Run(t, &datadriven.TestData{Cmd: "again", CmdArgs: []datadriven.CmdArg{{Key: "runs", Vals: []string{
 					rapid.SampledFrom([]string{"a", "b", "c"}).Draw(rt, "service"), rapid.SampledFrom([]string{"linux/amd64", "linux/arm64"}).Draw(rt, "runs on")}}}})
 			default:
 				commit(id)
@@ -96,22 +95,22 @@ func TestSchedulingComesToRest(t *testing.T) {
 			if rapid.Bool().Draw(rt, "goes on at once") {
 				rounds = rapid.IntRange(0, 6).Draw(rt, "rounds")
 			}
-			if rest := w.rounds(rt, rounds, &decided, wakes); !rest && rounds == 400 {
+			if rest := decideInRounds(w, rt, rounds, &decided, wakes); !rest && rounds == 400 {
 				rt.Fatal("it never comes to rest")
 			} else if rest {
-				w.fits(rt, quota, &data)
+				fits(w, rt, quota, &data)
 			}
 		}
 	})
 }
 
-// rounds lets the leader decide what is due and nodes work, for so many rounds or until nothing happens any more, which it says.
-func (w *world) rounds(rt *rapid.T, n int, decided *uint64, wakes map[string]time.Time) bool {
+// decideInRounds lets the leader decide what is due and nodes work, for so many rounds or until nothing happens any more, which it says.
+func decideInRounds(w *world.World, rt *rapid.T, n int, decided *uint64, wakes map[string]time.Time) bool {
 	for range n {
-		v := w.view()
-		w.index.Advance(v)
-		names := w.index.Due(*decided, wakes, w.now)
-		p, full := w.index.DecideStacks(names, w.time()), decide.Decide(v, w.time())
+		v := w.View()
+		w.Index.Advance(v)
+		names := w.Index.Due(*decided, wakes, w.Now)
+		p, full := w.Index.DecideStacks(names, w.Time()), decide.Decide(v, w.Time())
 		full.Items = slices.DeleteFunc(full.Items, func(it state.Item) bool { // it may wait for another reason when what is due got a place, and is due then
 			var svc state.Service
 			stack, _, _ := strings.Cut(it[0].Key, "/")
@@ -137,11 +136,11 @@ func (w *world) rounds(rt *rapid.T, n int, decided *uint64, wakes map[string]tim
 		for name, at := range p.Wakes {
 			wakes[name] = at
 		}
-		w.propose(p)
-		if rapid.IntRange(0, 3).Draw(rt, "nodes are slow") > 0 && w.nodes() || !p.Empty() {
+		w.Propose(p)
+		if rapid.IntRange(0, 3).Draw(rt, "nodes are slow") > 0 && w.Nodes() || !p.Empty() {
 			continue
 		}
-		if w.nodes() {
+		if w.Nodes() {
 			continue
 		}
 		var wake time.Time
@@ -153,16 +152,16 @@ func (w *world) rounds(rt *rapid.T, n int, decided *uint64, wakes map[string]tim
 		if wake.IsZero() {
 			return true
 		}
-		if wake.After(w.now) {
-			w.now = wake
+		if wake.After(w.Now) {
+			w.Now = wake
 		}
 	}
 	return false
 }
 
 // fits checks what has to be true at rest.
-func (w *world) fits(rt *rapid.T, quota int, data *string) {
-	v := w.view()
+func fits(w *world.World, rt *rapid.T, quota int, data *string) {
+	v := w.View()
 	used, tasks := map[string]manifest.Bytes{}, 0
 	for _, e := range v.Tasks.All() {
 		n, _ := v.Nodes.Get(e.Value.Node)

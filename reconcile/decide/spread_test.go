@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/gitopsd/gitopsd/fixtures/kit/world"
 	"github.com/gitopsd/gitopsd/reconcile/decide"
 )
 
@@ -21,26 +22,26 @@ func TestUpdateSpreadsReplicas(t *testing.T) {
 		"replicas=2 node=n1":                         "n1 n1",
 	} {
 		t.Run(words, func(t *testing.T) {
-			r := newReleaseWorld(t, "")
-			r.do("available n2 drain", "")
-			r.do("available n3 drain", "")
-			r.deploy("shop\n web web:1 "+words, "")
+			r := world.NewShop(t, "")
+			r.Do("available n2 drain", "")
+			r.Do("available n3 drain", "")
+			r.Deploy("shop\n web web:1 "+words, "")
 			expectNote := func(isWanted bool) {
 				t.Helper()
-				if notes := fmt.Sprint(decide.CrowdedServices(r.view(), "shop")); strings.Contains(notes, "rebalance: true") != isWanted {
+				if notes := fmt.Sprint(decide.CrowdedServices(r.View(), "shop")); strings.Contains(notes, "rebalance: true") != isWanted {
 					t.Errorf("notes: %s", notes)
 				}
 			}
 			expectNote(false)
-			r.do("available n2 active", "")
-			r.do("available n3 active", "")
-			r.do("restart shop/web", "")
-			r.expect("")
+			r.Do("available n2 active", "")
+			r.Do("available n3 active", "")
+			r.Do("restart shop/web", "")
+			r.Expect("")
 			expectNote(strings.Contains(want, "n2"))
-			r.deploy("shop\n web web:2 "+words, "")
+			r.Deploy("shop\n web web:2 "+words, "")
 			expectNote(false)
 			var nodes []string
-			for _, task := range r.tasksOf("web") {
+			for _, task := range r.TasksOf("web") {
 				nodes = append(nodes, task.Node)
 			}
 			if slices.Sort(nodes); strings.Join(nodes, " ") != want {

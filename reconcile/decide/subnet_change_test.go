@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/gitopsd/gitopsd/fixtures/kit/world"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -14,64 +15,64 @@ const (
 )
 
 func TestChangedSubnetRestartsItsOnlyStack(t *testing.T) {
-	r := newReleaseWorld(t, "shop"+withSubnet+"\n dropped dropped:1")
-	plan := r.deploy(newSubnet+withSubnet+" address=172.28.5.10", "")
-	r.expectText(plan, "replace  shop/other: restarts with network shop_default")
+	r := world.NewShop(t, "shop"+withSubnet+"\n dropped dropped:1")
+	plan := r.Deploy(newSubnet+withSubnet+" address=172.28.5.10", "")
+	r.ExpectText(plan, "replace  shop/other: restarts with network shop_default")
 	if strings.Contains(plan, "refuse") {
 		t.Error(plan)
 	}
-	r.expectText(r.tasksOf("web")[0].Addrs["shop_default"], "172.28.5.10")
-	r.expectText(r.tasksOf("other")[1].Addrs["shop_default"], "172.28.5.")
-	r.expectDigests("migrate", "old")
+	r.ExpectText(r.TasksOf("web")[0].Addrs["shop_default"], "172.28.5.10")
+	r.ExpectText(r.TasksOf("other")[1].Addrs["shop_default"], "172.28.5.")
+	r.ExpectDigests("migrate", "old")
 
 	failing := strings.Replace(withSubnet, "web:1", "crash:2", 1)
-	r.deploy("shop subnet=default,172.28.6.0/24"+failing+" address=172.28.6.10", "shop RolledBack")
-	r.expectText(r.tasksOf("web")[0].Addrs["shop_default"], "172.28.5.10")
+	r.Deploy("shop subnet=default,172.28.6.0/24"+failing+" address=172.28.6.10", "shop RolledBack")
+	r.ExpectText(r.TasksOf("web")[0].Addrs["shop_default"], "172.28.5.10")
 }
 
 func TestSharedSubnetChangesWithTheAdvisedCommands(t *testing.T) {
 	const services = "\n web web:1 net=site@site\nblog\n web web:1 net=site@site\n migrate done:1 job net=site@site"
-	r := newReleaseWorld(t, "shop"+services)
-	plan := r.deploy("shop subnet=site@site,172.28.5.0/24"+services, "")
-	r.expectText(plan, "`gitopsctl stop shop`, `gitopsctl stop blog`, and then `gitopsctl start shop`, `gitopsctl start blog`")
-	r.expectText(r.do("status shop", ""), networkIsOld)
-	r.expectText(r.tasksOf("web")[0].ID, "web.1.1")
+	r := world.NewShop(t, "shop"+services)
+	plan := r.Deploy("shop subnet=site@site,172.28.5.0/24"+services, "")
+	r.ExpectText(plan, "`gitopsctl stop shop`, `gitopsctl stop blog`, and then `gitopsctl start shop`, `gitopsctl start blog`")
+	r.ExpectText(r.Do("status shop", ""), networkIsOld)
+	r.ExpectText(r.TasksOf("web")[0].ID, "web.1.1")
 	for _, stack := range []string{"shop", "blog"} {
-		r.put(state.Holds.Set(state.HoldName(stack, "user"), state.Hold{Reason: state.Reason{ID: "service.stopped"}}))
+		r.Put(state.Holds.Set(state.HoldName(stack, "user"), state.Hold{Reason: state.Reason{ID: "service.stopped"}}))
 	}
-	r.expect("")
+	r.Expect("")
 	for _, stack := range []string{"shop", "blog"} {
-		e, _ := state.Holds.Get(r.view(), state.HoldName(stack, "user"))
-		r.put(state.Holds.Delete(state.HoldName(stack, "user"), e.Version))
-		r.expect("")
-		r.expectText(r.do("status "+stack, ""), "Synced, Healthy, Ready")
+		e, _ := state.Holds.Get(r.View(), state.HoldName(stack, "user"))
+		r.Put(state.Holds.Delete(state.HoldName(stack, "user"), e.Version))
+		r.Expect("")
+		r.ExpectText(r.Do("status "+stack, ""), "Synced, Healthy, Ready")
 	}
-	r.expectText(r.tasksOf("web")[0].Addrs["site"], "172.28.5.")
+	r.ExpectText(r.TasksOf("web")[0].Addrs["site"], "172.28.5.")
 }
 
 func TestOverlappingSubnetStopsNothing(t *testing.T) {
 	const blog = "\nblog subnet=default,172.28.5.0/24\n web web:1 global"
-	r := newReleaseWorld(t, "shop"+withSubnet+blog)
-	r.expectText(r.deploy(newSubnet+withSubnet+blog, ""), "overlaps network blog_default")
-	r.expectText(r.tasksOf("web")[0].ID, "web.1.1")
+	r := world.NewShop(t, "shop"+withSubnet+blog)
+	r.ExpectText(r.Deploy(newSubnet+withSubnet+blog, ""), "overlaps network blog_default")
+	r.ExpectText(r.TasksOf("web")[0].ID, "web.1.1")
 }
 
 func TestSubnetThatWasLeftUnappliedRestartsNothing(t *testing.T) {
-	r := newReleaseWorld(t, newSubnet+withSubnet)
-	e, _ := r.view().Networks.Get("shop_default")
+	r := world.NewShop(t, newSubnet+withSubnet)
+	e, _ := r.View().Networks.Get("shop_default")
 	e.Value.Gateway = "172.28.5.254"
-	r.put(state.Set("shop_default", e.Value))
-	r.deploy(newSubnet+withSubnet+" env.A=1", "")
-	r.expectText(r.do("status", ""), networkIsOld)
-	r.expectText(r.tasksOf("other")[0].ID, "other.1.1")
+	r.Put(state.Set("shop_default", e.Value))
+	r.Deploy(newSubnet+withSubnet+" env.A=1", "")
+	r.ExpectText(r.Do("status", ""), networkIsOld)
+	r.ExpectText(r.TasksOf("other")[0].ID, "other.1.1")
 }
 
 func TestSubnetWithTheAddressOfANodeStopsNothing(t *testing.T) {
-	r := newReleaseWorld(t, "shop"+withSubnet)
-	id := r.tasksOf("web")[0].Node
-	e, _ := r.view().Nodes.Get(id)
+	r := world.NewShop(t, "shop"+withSubnet)
+	id := r.TasksOf("web")[0].Node
+	e, _ := r.View().Nodes.Get(id)
 	e.Value.Addr = "172.28.5.9"
-	r.put(state.Set(id, e.Value))
-	r.expectText(r.deploy(newSubnet+withSubnet, ""), "overlaps the address of")
-	r.expectText(r.tasksOf("web")[0].ID, "web.1.1")
+	r.Put(state.Set(id, e.Value))
+	r.ExpectText(r.Deploy(newSubnet+withSubnet, ""), "overlaps the address of")
+	r.ExpectText(r.TasksOf("web")[0].ID, "web.1.1")
 }

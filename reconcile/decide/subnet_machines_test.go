@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/gitopsd/gitopsd/fixtures/kit/world"
 	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/network/routes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -20,7 +21,7 @@ type netStack struct {
 }
 
 func (n netStack) render(image string) manifest.Stack {
-	s := oneService(n.name, 1)
+	s := world.OneService(n.name, 1)
 	s.Networks = []manifest.Network{{Name: n.network, Key: n.network, Subnet: n.subnet, External: n.isExternal}}
 	web := &s.Services[0]
 	web.Containers[0].Image = n.name + ":" + image
@@ -36,19 +37,19 @@ func (n netStack) render(image string) manifest.Stack {
 }
 
 // deployNetStacks commits the stacks, and returns the status of each as text.
-func deployNetStacks(w *world, image string, stacks []netStack) map[string]string {
-	b := &manifest.Bundle{Source: "fleet", Revision: manifest.Revision{Ref: "main", Commit: fmt.Sprint("c", w.entry)}}
+func deployNetStacks(w *world.World, image string, stacks []netStack) map[string]string {
+	b := &manifest.Bundle{Source: "fleet", Revision: manifest.Revision{Ref: "main", Commit: fmt.Sprint("c", w.Entry)}}
 	for _, s := range stacks {
 		b.Stacks = append(b.Stacks, s.render(image))
 		b.Found = append(b.Found, manifest.FoundStack{Name: s.name, Dir: s.name})
 	}
-	w.propose(accept.Revision(w.view(), accept.Intake{Source: "fleet", Bundle: b}))
-	w.settle(false)
-	if strings.Contains(w.out.String(), "BUG") {
-		w.t.Fatal(w.out.String())
+	w.Propose(accept.Revision(w.View(), accept.Intake{Source: "fleet", Bundle: b}))
+	w.Settle(false)
+	if strings.Contains(w.Out.String(), "BUG") {
+		w.T.Fatal(w.Out.String())
 	}
 	out := map[string]string{}
-	for _, st := range status.All(w.view()) {
+	for _, st := range status.All(w.View()) {
 		out[st.Name] = fmt.Sprint(st.Outcome.Reason, st.Reasons)
 		if st.Ready && st.Outcome.Kind == state.Deployed {
 			out[st.Name] = "deployed"
@@ -110,11 +111,11 @@ func TestIngressSkipsNodesWithListedProxies(t *testing.T) {
 	w := newWorld(t, 2, 19)
 	stacks := []netStack{{name: "proxy", node: "n1", network: "a", port: 80}, {name: "shop", network: "b", isRouted: true}}
 	deployNetStacks(w, "1", stacks[:1])
-	if got := routes.SkippedNodes(w.view()); len(got) > 0 {
+	if got := routes.SkippedNodes(w.View()); len(got) > 0 {
 		t.Errorf("without routes: %v", got)
 	}
 	deployNetStacks(w, "1", stacks)
-	if got := fmt.Sprint(routes.SkippedNodes(w.view())); got != "map[n1:proxy]" {
+	if got := fmt.Sprint(routes.SkippedNodes(w.View())); got != "map[n1:proxy]" {
 		t.Errorf("got %s", got)
 	}
 }

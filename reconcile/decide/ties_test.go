@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gitopsd/gitopsd/fixtures/kit/world"
 	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/accept/forecast"
 	"github.com/gitopsd/gitopsd/reconcile/network/endpoints"
@@ -28,72 +29,42 @@ func proxyTo(image, name string) string {
 }
 
 // pushAndWatch accepts an approved revision, and calls a function after each change until the cluster is idle.
-func (w *world) pushAndWatch(text string, observe func()) {
-	in := w.readRevision("apps", text)
-	source, _ := w.view().Sources.Get("apps")
+func pushAndWatch(w *world.World, text string, observe func()) {
+	in := w.ReadRevision("apps", text)
+	source, _ := w.View().Sources.Get("apps")
 	source.Value.Approved = in.Bundle.Revision.Commit
-	w.put(state.Set("apps", source.Value))
-	w.propose(accept.Revision(w.view(), in))
+	w.Put(state.Set("apps", source.Value))
+	w.Propose(accept.Revision(w.View(), in))
 	observe()
-	for i, idle := 0, 0; (idle < 12 || idle < 25 && w.checker != nil) && i < 150; i++ {
-		entry := w.entry
-		w.now = w.now.Add(time.Second)
-		w.propose(w.decide())
-		if w.entry > entry {
+	for i, idle := 0, 0; (idle < 12 || idle < 25 && w.Checker != nil) && i < 150; i++ {
+		entry := w.Entry
+		w.Now = w.Now.Add(time.Second)
+		w.Propose(w.Decide())
+		if w.Entry > entry {
 			observe()
 		}
-		w.nodes()
-		w.checkSites()
-		w.checkSites()
+		w.Nodes()
+		w.CheckSites()
+		w.CheckSites()
 		idle++
-		if w.entry > entry {
+		if w.Entry > entry {
 			observe()
 			idle = 0
 		}
 		if i%7 == 0 { // as after a change of leader or policy
-			w.propose(accept.Revision(w.view(), in))
+			w.Propose(accept.Revision(w.View(), in))
 		}
 	}
-}
-
-// behind returns the service that answers at a virtual IP, or "".
-func (w *world) behind(addr string) (key string) {
-	for _, s := range w.endpoints() {
-		if slices.Contains(s.VirtualIPs("shared"), addr) {
-			if key != "" {
-				w.t.Errorf("%s leads to %s and %s", addr, key, s.Key)
-			}
-			if len(endpoints.Ready(s.Tasks)) > 0 {
-				key = s.Key
-			}
-		}
-	}
-	return key
-}
-
-// addressOf returns the address that a lookup of a name gives, or "".
-func (w *world) addressOf(name string) string {
-	for _, s := range w.endpoints() {
-		for _, ip := range s.NamedVIPs {
-			if ip.Name == name && name != s.Manifest.Name {
-				return ip.Addr
-			}
-		}
-		if s.Manifest.Name == name {
-			return s.VIPs["shared"]
-		}
-	}
-	return ""
 }
 
 // isProxyServed reports whether the proxy has a ready task, and what each such task calls answers.
-func (w *world) isProxyServed() bool {
-	for _, s := range w.endpoints() {
+func isProxyServed(w *world.World) bool {
+	for _, s := range w.Endpoints() {
 		if s.Key == "proxy/nginx" {
 			ready := endpoints.Ready(s.Tasks)
 			return len(ready) > 0 && !slices.ContainsFunc(ready, func(t endpoints.Task) bool {
 				name, _, _ := strings.Cut(t.Manifest.Main().Env["TO"], ":")
-				return w.behind(w.addressOf(name)) == ""
+				return w.Behind(w.AddressOf(name)) == ""
 			})
 		}
 	}
@@ -101,9 +72,9 @@ func (w *world) isProxyServed() bool {
 }
 
 // summary lists the outcome of each stack of the site, and the services that run.
-func (w *world) summary() string {
+func summary(w *world.World) string {
 	var parts []string
-	for _, st := range status.All(w.view()) {
+	for _, st := range status.All(w.View()) {
 		if len(st.Name) == 1 {
 			continue
 		}
@@ -114,7 +85,7 @@ func (w *world) summary() string {
 			}
 		}
 		outcome := string(st.Outcome.Kind)
-		if w.view().Stacks.Ref(st.Name).Value.Wanted.Removal() {
+		if w.View().Stacks.Ref(st.Name).Value.Wanted.Removal() {
 			outcome = "Kept"
 		}
 		parts = append(parts, fmt.Sprint(st.Name, " ", outcome, " ", running))
@@ -122,17 +93,17 @@ func (w *world) summary() string {
 	return strings.Join(parts, ", ")
 }
 
-func (w *world) checkOneWriter() {
+func checkOneWriter(w *world.World) {
 	var writers []string
-	for id, e := range w.view().Tasks.All() {
-		r, _ := w.view().Reports.Get(id)
+	for id, e := range w.View().Tasks.All() {
+		r, _ := w.View().Reports.Get(id)
 		mayRun := e.Value.Desired == state.DesiredRun || e.Value.Desired == state.DesiredStop && r.Value.Running()
-		if mayRun && len(w.view().ServiceSpec(e.Value.Spec).Main().Mounts) > 0 {
+		if mayRun && len(w.View().ServiceSpec(e.Value.Spec).Main().Mounts) > 0 {
 			writers = append(writers, id)
 		}
 	}
 	if len(writers) > 1 {
-		w.t.Fatalf("%v write to the same data", writers)
+		w.T.Fatalf("%v write to the same data", writers)
 	}
 }
 
@@ -259,24 +230,24 @@ func TestCommitLandsWholeOrTheOldSiteServes(t *testing.T) {
 		for _, ending := range []string{"repair", "revert", "no mistake"} {
 			t.Run(name+"/"+ending, func(t *testing.T) {
 				t.Parallel()
-				w := newPlanWorld(t)
-				w.gates = true
-				w.defersIndexCheck = true
-				w.checker = &sites.Checker{}
-				w.pushAndWatch(site(c.before...), func() {})
-				atFirst := w.summary()
+				w := world.ForPlans(t)
+				w.Gates = true
+				w.DefersIndexCheck = true
+				w.Checker = &sites.Checker{}
+				pushAndWatch(w, site(c.before...), func() {})
+				atFirst := summary(w)
 				push := func(stacks []string, want string) {
 					t.Helper()
 					wasDown := false
-					w.pushAndWatch(site(stacks...), func() {
-						w.checkOneWriter()
-						wasDown = wasDown || !w.isProxyServed()
+					pushAndWatch(w, site(stacks...), func() {
+						checkOneWriter(w)
+						wasDown = wasDown || !isProxyServed(w)
 					})
 					mayStayDown := strings.Contains(want, "Kept []")
-					if got := w.summary(); got != want || wasDown && !c.mayInterrupt || !w.isProxyServed() && !mayStayDown {
+					if got := summary(w); got != want || wasDown && !c.mayInterrupt || !isProxyServed(w) && !mayStayDown {
 						t.Fatalf("got  %s\nwant %s\nwas down: %t", got, want, wasDown)
 					}
-					w.checkIndexIfDue(name)
+					w.CheckIndexIfDue(name)
 				}
 				if ending != "no mistake" {
 					push(c.broken, c.afterFailure)
@@ -286,8 +257,8 @@ func TestCommitLandsWholeOrTheOldSiteServes(t *testing.T) {
 				} else {
 					push(c.repaired, c.afterRepair)
 				}
-				for name, e := range w.view().Stacks.All() {
-					if st, _ := status.OfStack(w.view(), name); !st.Ready || e.Value.Ties != nil {
+				for name, e := range w.View().Stacks.All() {
+					if st, _ := status.OfStack(w.View(), name); !st.Ready || e.Value.Ties != nil {
 						t.Errorf("%s is not done: %v, %+v", name, st.Reasons, e.Value.Ties)
 					}
 				}
@@ -316,14 +287,14 @@ func TestAddressFollowsItsName(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			w := newPlanWorld(t)
-			w.defersIndexCheck = true
-			w.pushAndWatch(site(c.commits[0]), func() {})
-			addr, hadGap := w.addressOf("app"), false
+			w := world.ForPlans(t)
+			w.DefersIndexCheck = true
+			pushAndWatch(w, site(c.commits[0]), func() {})
+			addr, hadGap := w.AddressOf("app"), false
 			for _, commit := range c.commits[1:] {
-				w.pushAndWatch(site(commit), func() { hadGap = hadGap || w.behind(addr) == "" })
+				pushAndWatch(w, site(commit), func() { hadGap = hadGap || w.Behind(addr) == "" })
 			}
-			if got := w.behind(addr); got != c.heir || hadGap != c.hasGap {
+			if got := w.Behind(addr); got != c.heir || hadGap != c.hasGap {
 				t.Errorf("%s leads to %q; it had a gap: %t", addr, got, hadGap)
 			}
 		})
@@ -331,16 +302,16 @@ func TestAddressFollowsItsName(t *testing.T) {
 }
 
 func TestStopEndsAKeptService(t *testing.T) {
-	w := newPlanWorld(t)
-	w.checker = &sites.Checker{}
-	w.pushAndWatch(site("shop\n app on-8000:1 NET", proxyTo("on-80:1", "app")), func() {})
-	w.pushAndWatch(site("shop\n web on-8000:1 NET", proxyTo("crash:1", "web")), func() {})
-	if why := w.outcomeOf("shop").Reason.Message; !strings.Contains(why, "shop/app is kept") || !strings.Contains(why, "proxy") {
+	w := world.ForPlans(t)
+	w.Checker = &sites.Checker{}
+	pushAndWatch(w, site("shop\n app on-8000:1 NET", proxyTo("on-80:1", "app")), func() {})
+	pushAndWatch(w, site("shop\n web on-8000:1 NET", proxyTo("crash:1", "web")), func() {})
+	if why := w.OutcomeOf("shop").Reason.Message; !strings.Contains(why, "shop/app is kept") || !strings.Contains(why, "proxy") {
 		t.Errorf("the reason is %q", why)
 	}
-	w.put(state.Holds.Set(state.HoldName("shop", "user"), state.Hold{Targets: []state.HoldTarget{{Service: "app"}}}))
-	w.settleFor(time.Minute, false)
-	if got, want := w.summary(), "proxy RolledBack [nginx], shop Deployed [web]"; got != want {
+	w.Put(state.Holds.Set(state.HoldName("shop", "user"), state.Hold{Targets: []state.HoldTarget{{Service: "app"}}}))
+	w.SettleFor(time.Minute, false)
+	if got, want := summary(w), "proxy RolledBack [nginx], shop Deployed [web]"; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }
@@ -356,22 +327,22 @@ func TestJobWaitsForWhatChangesWithIt(t *testing.T) {
 		"two stacks with jobs": "data" + db + "\nshop" + job + app + "\nblog" + job + app,
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := newPlanWorld(t)
-			w.gates = true
-			w.pushAndWatch(site(fmt.Sprintf(stacks, 1)), func() {})
+			w := world.ForPlans(t)
+			w.Gates = true
+			pushAndWatch(w, site(fmt.Sprintf(stacks, 1)), func() {})
 			var order []string
-			w.pushAndWatch(site(fmt.Sprintf(stacks, 2)), func() {
-				for id, e := range w.view().Tasks.All() {
-					r, _ := w.view().Reports.Get(id)
-					isNew := w.view().ServiceSpec(e.Value.Spec).Main().Env["V"] == "2"
+			pushAndWatch(w, site(fmt.Sprintf(stacks, 2)), func() {
+				for id, e := range w.View().Tasks.All() {
+					r, _ := w.View().Reports.Get(id)
+					isNew := w.View().ServiceSpec(e.Value.Spec).Main().Env["V"] == "2"
 					hasBegun := e.Value.Desired == state.DesiredRun && (e.Value.Service != "db" || r.Value.Ready())
 					if isNew && hasBegun && !slices.Contains(order, e.Value.Service) {
 						order = append(order, e.Value.Service)
 					}
 				}
 			})
-			if got := strings.Join(order, " "); got != "db migrate app" || w.outcomeOf("shop").Kind != state.Deployed {
-				t.Errorf("the order is %s, and the site %s", got, w.summary())
+			if got := strings.Join(order, " "); got != "db migrate app" || w.OutcomeOf("shop").Kind != state.Deployed {
+				t.Errorf("the order is %s, and the site %s", got, summary(w))
 			}
 		})
 	}
@@ -384,83 +355,83 @@ func TestJobWaitsForAVolumeOperation(t *testing.T) {
 		database  int
 		waits     bool
 	}{{"data/1", "volume.held", 1, true}, {"data/1", "volume.held", 2, true}, {"data/user", "service.stopped", 2, false}} {
-		w := newPlanWorld(t)
-		w.pushAndWatch(site(fmt.Sprintf(stacks, 1, 1)), func() {})
-		w.put(state.Holds.Set(c.hold, state.Hold{Reason: state.Reason{ID: c.why}}))
-		w.pushAndWatch(site(fmt.Sprintf(stacks, c.database, 2)), func() {})
-		if waits := w.outcomeOf("shop").Kind == ""; waits != c.waits {
-			t.Errorf("%+v: the site is %s", c, w.summary())
+		w := world.ForPlans(t)
+		pushAndWatch(w, site(fmt.Sprintf(stacks, 1, 1)), func() {})
+		w.Put(state.Holds.Set(c.hold, state.Hold{Reason: state.Reason{ID: c.why}}))
+		pushAndWatch(w, site(fmt.Sprintf(stacks, c.database, 2)), func() {})
+		if waits := w.OutcomeOf("shop").Kind == ""; waits != c.waits {
+			t.Errorf("%+v: the site is %s", c, summary(w))
 		}
-		e, _ := state.Holds.Get(w.view(), c.hold)
-		w.put(state.Holds.Delete(c.hold, e.Version))
-		w.pushAndWatch(site(fmt.Sprintf(stacks, c.database, 2)), func() {})
-		if w.outcomeOf("shop").Kind != state.Deployed {
-			t.Errorf("%+v: after the hold, the site is %s", c, w.summary())
+		e, _ := state.Holds.Get(w.View(), c.hold)
+		w.Put(state.Holds.Delete(c.hold, e.Version))
+		pushAndWatch(w, site(fmt.Sprintf(stacks, c.database, 2)), func() {})
+		if w.OutcomeOf("shop").Kind != state.Deployed {
+			t.Errorf("%+v: after the hold, the site is %s", c, summary(w))
 		}
 	}
 }
 
 func TestMovedStopFirstServiceNeverRunsTwice(t *testing.T) {
-	w := newPlanWorld(t)
-	w.pushAndWatch(site("shop\n cron cron:1"), func() {})
-	if plan := w.forecast(site("mall\n cron cron:1")); !strings.Contains(plan, forecast.ReasonDowntime) {
+	w := world.ForPlans(t)
+	pushAndWatch(w, site("shop\n cron cron:1"), func() {})
+	if plan := w.Forecast(site("mall\n cron cron:1")); !strings.Contains(plan, forecast.ReasonDowntime) {
 		t.Errorf("the plan is\n%s", plan)
 	}
-	w.pushAndWatch(site("mall\n cron cron:1"), func() {
-		old, _ := w.view().Reports.Get("shop/cron.1.1")
-		if next, _ := w.view().Reports.Get("mall/cron.1.1"); old.Value.Running() && next.Value.Running() {
+	pushAndWatch(w, site("mall\n cron cron:1"), func() {
+		old, _ := w.View().Reports.Get("shop/cron.1.1")
+		if next, _ := w.View().Reports.Get("mall/cron.1.1"); old.Value.Running() && next.Value.Running() {
 			t.Fatal("both run")
 		}
 	})
-	if got := w.summary(); got != "mall Deployed [cron]" {
+	if got := summary(w); got != "mall Deployed [cron]" {
 		t.Error(got)
 	}
 }
 
 func TestRetryOfTheCulpritResumesTheCommit(t *testing.T) {
-	w := newPlanWorld(t)
-	w.checker = &sites.Checker{}
-	w.pushAndWatch(site("shop\n a a:1\n app on-8000:1 NET bind=/srv"), func() {})
+	w := world.ForPlans(t)
+	w.Checker = &sites.Checker{}
+	pushAndWatch(w, site("shop\n a a:1\n app on-8000:1 NET bind=/srv"), func() {})
 	broken := site("shop\n a crash:2", "mall\n app on-8000:1 NET bind=/srv")
-	w.pushAndWatch(broken, func() {})
-	if st, _ := status.OfStack(w.view(), "mall"); st.StoppedBy != "shop" {
+	pushAndWatch(w, broken, func() {})
+	if st, _ := status.OfStack(w.View(), "mall"); st.StoppedBy != "shop" {
 		t.Fatalf("mall is stopped by %q", st.StoppedBy)
 	}
-	r, err := operate.Retry(w.view(), operate.RetryRequest{Stack: "shop"}, w.now)
+	r, err := operate.Retry(w.View(), operate.RetryRequest{Stack: "shop"}, w.Now)
 	if err != nil {
 		t.Fatal(err)
 	}
-	w.put(r.Changes...)
+	w.Put(r.Changes...)
 	hasResumed := false
-	w.pushAndWatch(broken, func() {
-		w.checkOneWriter()
-		hasResumed = hasResumed || w.view().Services.Has("mall/app")
+	pushAndWatch(w, broken, func() {
+		checkOneWriter(w)
+		hasResumed = hasResumed || w.View().Services.Has("mall/app")
 	})
-	if got := w.summary(); got != "mall RolledBack [], shop RolledBack [a app]" || !hasResumed {
+	if got := summary(w); got != "mall RolledBack [], shop RolledBack [a app]" || !hasResumed {
 		t.Errorf("%s; resumed: %t", got, hasResumed)
 	}
 }
 
 func TestRenamedCallerWaitsForItsRenamedCallee(t *testing.T) {
 	const web = "\n web on-80:1 NET port=8080:80 env.TO=%s:8000"
-	w := newPlanWorld(t)
-	w.checker = &sites.Checker{}
-	w.pushAndWatch(site("api\n api on-8000:1 NET", "shop"+fmt.Sprintf(web, "api")), func() {})
-	w.pushAndWatch(site("svc\n core crash:1 NET", "store"+fmt.Sprintf(web, "core")), func() {
-		if got := w.answerAt(8080); got != "shop/web" {
+	w := world.ForPlans(t)
+	w.Checker = &sites.Checker{}
+	pushAndWatch(w, site("api\n api on-8000:1 NET", "shop"+fmt.Sprintf(web, "api")), func() {})
+	pushAndWatch(w, site("svc\n core crash:1 NET", "store"+fmt.Sprintf(web, "core")), func() {
+		if got := answerAt(w, 8080); got != "shop/web" {
 			t.Fatalf("%q answers", got)
 		}
 	})
-	if got, want := w.summary(), "api Kept [api], shop Kept [web], store RolledBack [], svc Stalled []"; got != want {
+	if got, want := summary(w), "api Kept [api], shop Kept [web], store RolledBack [], svc Stalled []"; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }
 
 func TestRenamesNeedNoBudget(t *testing.T) {
 	const stacks = "%s\n web web:1\n migrate done:1 job anonymous=/data\n%s\n api api:1"
-	w := newPlanWorld(t)
-	w.deployRevision("apps", fmt.Sprintf(stacks, "shop", "back"))
-	if plan := w.forecast(fmt.Sprintf(stacks, "mall", "core")); strings.Contains(plan, "wait ") {
+	w := world.ForPlans(t)
+	w.DeployRevision("apps", fmt.Sprintf(stacks, "shop", "back"))
+	if plan := w.Forecast(fmt.Sprintf(stacks, "mall", "core")); strings.Contains(plan, "wait ") {
 		t.Error(plan)
 	}
 }
@@ -469,24 +440,24 @@ func TestRepairAnnouncesTheDowntimeOfTheMoveThatItResumes(t *testing.T) {
 	const db = "%s\n db db:1 NET bind=/srv"
 	const app = "shop%s\n app on-80:1 NET env.TO=%s:5432"
 	moved := strings.Replace(fmt.Sprintf(db, "own"), "db db:1", "pg db:1", 1)
-	w := newPlanWorld(t)
-	w.pushAndWatch(site(fmt.Sprintf(db, "data"), fmt.Sprintf(app, "", "db")), func() {})
-	w.pushAndWatch(site(moved, fmt.Sprintf(app, " deny", "pg")), func() {})
-	if plan := w.forecast(site(moved, fmt.Sprintf(app, "", "pg"))); !strings.Contains(plan, forecast.ReasonDowntime) {
-		t.Errorf("the site is %s, and the plan\n%s", w.summary(), plan)
+	w := world.ForPlans(t)
+	pushAndWatch(w, site(fmt.Sprintf(db, "data"), fmt.Sprintf(app, "", "db")), func() {})
+	pushAndWatch(w, site(moved, fmt.Sprintf(app, " deny", "pg")), func() {})
+	if plan := w.Forecast(site(moved, fmt.Sprintf(app, "", "pg"))); !strings.Contains(plan, forecast.ReasonDowntime) {
+		t.Errorf("the site is %s, and the plan\n%s", summary(w), plan)
 	}
 }
 
 func TestWorkloadRenamedBehindItsServiceWaitsForNoOtherStack(t *testing.T) {
-	w := newPlanWorld(t)
+	w := world.ForPlans(t)
 	for _, text := range []string{"shop\n old web:1 NET\nblog\n www www:1 NET", "shop\n new web:1 NET\nblog\n www crash:1 NET"} {
-		in := w.readRevision("apps", site(text))
+		in := w.ReadRevision("apps", site(text))
 		shop := slices.IndexFunc(in.Bundle.Stacks, func(s manifest.Stack) bool { return s.Name == "shop" })
-		selecting(0, "api")(&in.Bundle.Stacks[shop])
-		w.accept(in)
-		w.settle(false)
+		world.Selecting(0, "api")(&in.Bundle.Stacks[shop])
+		w.Accept(in)
+		w.Settle(false)
 	}
-	if got, want := w.summary(), "blog RolledBack [www], shop Deployed [new]"; got != want {
+	if got, want := summary(w), "blog RolledBack [www], shop Deployed [new]"; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }
@@ -495,33 +466,33 @@ func TestRevertLeavesAKeptPortOpen(t *testing.T) {
 	t.Parallel()
 	const api, shop = "api\n api on-80:1 NET", "shop\n app on-80:1 NET"
 	before := site("edge\n proxy on-80:1 NET port=80:80 port=81:80", api, shop)
-	w := newPlanWorld(t)
-	w.gates = true
-	w.pushAndWatch(before, func() {})
+	w := world.ForPlans(t)
+	w.Gates = true
+	pushAndWatch(w, before, func() {})
 	observe := func() {
-		if w.answerAt(80) == "" {
-			t.Fatalf("port 80 is closed: %s", w.summary())
+		if answerAt(w, 80) == "" {
+			t.Fatalf("port 80 is closed: %s", summary(w))
 		}
 	}
-	w.pushAndWatch(site("edge\n proxy on-80:1 NET", api+" port=81:80", "shop\n app crash:1 NET port=80:80"), observe)
-	w.pushAndWatch(before, observe)
-	if got := w.summary(); strings.Count(got, "Deployed") != 3 {
+	pushAndWatch(w, site("edge\n proxy on-80:1 NET", api+" port=81:80", "shop\n app crash:1 NET port=80:80"), observe)
+	pushAndWatch(w, before, observe)
+	if got := summary(w); strings.Count(got, "Deployed") != 3 {
 		t.Error(got)
 	}
 }
 
 func TestRenamedServiceWithDataKeepsItsHostname(t *testing.T) {
-	w, run := threeNodes(t)
+	w, run := world.ThreeNodes(t)
 	for i, c := range []struct{ key, want string }{
 		{"shop/rabbit", ""}, {"shop/broker", "rabbit-1"}, {"mall/mq", "rabbit-1"}, {"mall/rabbit", ""},
 	} {
 		stack, name, _ := strings.Cut(c.key, "/")
-		run(fmt.Sprintf("commit c%d", i), fmt.Sprintf("%s volume=data@rows\n  %s mq:1 volume=data\n  web%d web:1", stack, name, i)+idleStacks)
+		run(fmt.Sprintf("commit c%d", i), fmt.Sprintf("%s volume=data@rows\n  %s mq:1 volume=data\n  web%d web:1", stack, name, i)+world.IdleStacks)
 		run("settle", "")
 		run("restart "+c.key, "")
 		run("settle", "")
 		var got []string
-		for _, task := range w.view().Tasks.Below(stack + "/") {
+		for _, task := range w.View().Tasks.Below(stack + "/") {
 			got = append(got, task.Value.Hostname)
 		}
 		if !slices.Equal(got, []string{c.want, ""}) {

@@ -1,0 +1,122 @@
+package accept_test
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/gitopsd/gitopsd/fixtures/kit/scenario"
+	"github.com/gitopsd/gitopsd/reconcile/accept"
+	"github.com/gitopsd/gitopsd/reconcile/compat"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+func TestKeepDeployed(t *testing.T) {
+	// A step is a leader's rendering of a commit. An empty value fails to render.
+	type step struct {
+		commit, value string
+		isFirst       bool
+		want          string
+	}
+	for name, steps := range map[string][]step{
+		"until the next commit":  {{"c1", "new", true, "old"}, {"c1", "new", false, "old"}, {"c2", "new", false, "new"}},
+		"also for a new leader":  {{"c1", "new", true, "old"}, {"c1", "new", true, "old"}},
+		"until a value changes":  {{"c1", "new", true, "old"}, {"c1", "set", false, "set"}},
+		"after a failure":        {{"c1", "", true, "old"}, {"c1", "new", false, "old"}, {"c1", "set", false, "set"}},
+		"not without a change":   {{"c1", "old", true, "old"}, {"c1", "set", false, "set"}},
+		"not for a newer commit": {{"c2", "new", true, "new"}},
+		"only once":              {{"c1", "old", true, "old"}, {"c1", "set", true, "set"}},
+	} {
+		w := newSourceWorld(t)
+		deploysAsRendered(w, "c1", "env.A=old", nil)
+		for i, s := range steps {
+			in, err := scenario.Intake("fleet", s.commit, "shop\n  web web:1 env.A="+s.value)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if s.value == "" {
+				in.Bundle.Stacks = nil
+			}
+			in.Bundle, in.Compared = compat.KeepDeployed(w.View(), in.Bundle, s.isFirst), true
+			w.Propose(accept.Revision(w.View(), in))
+			stack := w.View().Stacks.Ref("shop").Value
+			applied, _ := w.View().Rendered(stack.Applied.Release)
+			hasNotice := slices.ContainsFunc(stack.Wanted.Problems, func(p manifest.Problem) bool { return p.Rule == manifest.RuleKept })
+			if got := applied.Services[0].Main().Env["A"]; got != s.want || hasNotice != (s.want != s.value) {
+				t.Errorf("%s, step %d: A is %s, want %s; the notice: %t", name, i, got, s.want, hasNotice)
+			}
+			if again := accept.Revision(w.View(), in); !again.Empty() {
+				t.Errorf("%s, step %d does not settle", name, i)
+			}
+		}
+	}
+}
+
+func TestCorrectionsOfOtherFormatsKeepNoComposeStack(t *testing.T) {
+	for format, want := range map[string]string{"": "new", "kubernetes": "old"} {
+		w := newSourceWorld(t)
+		deploysAsRendered(w, "c1", "env.A=old", nil)
+		source := w.View().Sources.Ref("fleet").Value
+		source.Reading = 1
+		w.Put(state.Set("fleet", source))
+		in, err := scenario.Intake("fleet", "c1", "shop\n  web web:1 env.A=new")
+		if err != nil {
+			t.Fatal(err)
+		}
+		in.Bundle.Stacks[0].Format = format
+		if got := compat.KeepDeployed(w.View(), in.Bundle, true).Stacks[0].Services[0].Main().Env["A"]; got != want {
+			t.Errorf("format %q: A is %s, want %s", format, got, want)
+		}
+	}
+}
+
+// Release 0.10.0 has reading 4, in which an HTTPRoute's `add` replaced a header.
+func TestKubernetesStackOfTheLastReleaseIsKept(t *testing.T) {
+	w := newSourceWorld(t)
+	deploysAsRendered(w, "c1", "env.A=old", nil)
+	source := w.View().Sources.Ref("fleet").Value
+	source.Reading = 4
+	w.Put(state.Set("fleet", source))
+	in, err := scenario.Intake("fleet", "c1", "shop\n  web web:1 env.A=new")
+	if err != nil {
+		t.Fatal(err)
+	}
+	in.Bundle.Stacks[0].Format = "kubernetes"
+	if got := compat.KeepDeployed(w.View(), in.Bundle, true).Stacks[0].Services[0].Main().Env["A"]; got != "old" {
+		t.Errorf("A is %s without a commit", got)
+	}
+}
+
+// ${GITOPS_COMMIT:-dev} was dev up to reading 4.
+func TestUpgradeKeepsAStackThatUsesTheCommit(t *testing.T) {
+	for commit, want := range map[string]string{"c1": "dev", "c2": "c2"} {
+		w := newSourceWorld(t)
+		deploysAsRendered(w, "c1", "env.A=dev", nil)
+		source := w.View().Sources.Ref("fleet").Value
+		source.Reading = 4
+		w.Put(state.Set("fleet", source))
+		in, err := scenario.Intake("fleet", commit, "shop\n  web web:1 env.A="+commit)
+		if err != nil {
+			t.Fatal(err)
+		}
+		in.Bundle.Found[0].UsesCommit = true
+		if got := compat.KeepDeployed(w.View(), in.Bundle, true).Stacks[0].Services[0].Main().Env["A"]; got != want {
+			t.Errorf("commit %s: A is %s, want %s", commit, got, want)
+		}
+	}
+}
+
+// Up to reading 5, a scheduled run of a Compose file was retried without a restart policy.
+func TestUpgradeKeepsTheRetriesOfASchedule(t *testing.T) {
+	for commit, want := range map[string]manifest.RestartCondition{"c1": manifest.RestartOnFailure, "c2": manifest.RestartNever} {
+		w := newSourceWorld(t)
+		pushFiles(w, "c1", shopWith(`restart: on-failure, x-gitops: {schedule: "@daily"}`))
+		source := w.View().Sources.Ref("fleet").Value
+		source.Reading = 5
+		w.Put(state.Set("fleet", source))
+		b := renderFiles(w, commit, shopWith(`x-gitops: {schedule: "@daily"}`))
+		if got := compat.KeepDeployed(w.View(), b, true).Stacks[0].Services[0].Restart.Condition; got != want {
+			t.Errorf("commit %s: it restarts %s, want %s", commit, got, want)
+		}
+	}
+}

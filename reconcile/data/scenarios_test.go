@@ -1,0 +1,9 @@
+package data_test
+
+import (
+	"testing"
+
+	"github.com/gitopsd/gitopsd/fixtures/kit/world"
+)
+
+func TestScenarios(t *testing.T) { world.RunScenarios(t, "testdata") }
