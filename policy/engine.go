@@ -79,7 +79,7 @@ type Engine struct {
 	planRules map[string]bool
 	planLibs  bool
 	reads     map[string]map[string]bool // by set: the fields of input that any of its modules reads
-	unused    []string                   // see Unused
+	deadRules []string                   // see Unused
 }
 
 // New compiles the built-in sets and the rules of the policy source. It starts nothing. Its error holds one line FILE:LINE: what for each
@@ -112,7 +112,7 @@ func New(ctx context.Context, o Options) (*Engine, error) {
 	if compiler.Compile(mods); compiler.Failed() {
 		return nil, fmt.Errorf(loadError+"%w", explain(compiler.Errors))
 	}
-	e.unused = slices.Concat(o.Source.Unread, findDeadRules(compiler))
+	e.deadRules = findDeadRules(compiler)
 	for _, set := range setNames {
 		e.sets[set] = sync.OnceValues(func() (rego.PreparedEvalQuery, error) {
 			// Strict errors: a rule that fails (a text that is no number, say) must block, not be passed over.
@@ -121,9 +121,6 @@ func New(ctx context.Context, o Options) (*Engine, error) {
 		})
 	}
 	e.hash = e.fingerprint()
-	if !o.Source.Node.IsZero() { // other policies keep their hash
-		e.hash = manifest.Hash([]any{e.hash, o.Source.Node})
-	}
 	return e, nil
 }
 
@@ -341,6 +338,9 @@ func (e *Engine) fingerprint() string {
 	if s.HostPaths != nil {
 		parts["hostPaths"] = s.HostPaths
 	}
+	if !s.Node.IsZero() { // other policies keep their hash
+		return manifest.Hash([]any{manifest.Hash(parts), s.Node})
+	}
 	return manifest.Hash(parts)
 }
 
@@ -351,10 +351,18 @@ func (e *Engine) Hash() string { return e.hash }
 func (e *Engine) Rules() []Rule { return slices.Clone(e.rules) }
 
 // With is the engine of the same node under another policy source. Its error is that of [New].
+// If the source has the same Rego modules, they are not compiled again.
 func (e *Engine) With(ctx context.Context, src Source) (*Engine, error) {
-	o := e.opts
-	o.Source = src
-	return New(ctx, o)
+	next := *e
+	next.opts.Source = src
+	if !slices.Equal(src.Modules, e.opts.Source.Modules) {
+		return New(ctx, next.opts)
+	}
+	if err := cmp.Or(next.checkExemptions(), ctx.Err()); err != nil {
+		return nil, fmt.Errorf(loadError+"%w", err)
+	}
+	next.hash = next.fingerprint()
+	return &next, nil
 }
 
 // JudgesPlans says whether any rule asks what is done, or at which gate. If none does, the plan gate says what the revision gate said.

@@ -20,10 +20,11 @@ import (
 // Unused returns an error with one line for each file or rule of the policy source that has no effect, or nil. A new
 // policy is refused for it. [New] does not fail, because a policy that an earlier release accepted must stay in force.
 func (e *Engine) Unused() error {
-	if len(e.unused) == 0 {
+	unused := slices.Concat(e.opts.Source.Unread, e.deadRules)
+	if len(unused) == 0 {
 		return nil
 	}
-	return errors.New(strings.Join(e.unused, "\n"))
+	return errors.New(strings.Join(unused, "\n"))
 }
 
 // maxUnread limits the files that one error names.
