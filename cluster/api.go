@@ -22,6 +22,7 @@ import (
 var (
 	_ api.Backups           = (*Node)(nil)
 	_ api.ConditionReporter = (*Node)(nil)
+	_ api.Forecaster        = (*Node)(nil)
 	_ api.Fresh             = (*Node)(nil)
 	_ api.LocalNode         = (*Node)(nil)
 	_ api.MetricReporter    = (*Node)(nil)

@@ -218,6 +218,14 @@ func (w *world) View() *state.View {
 	return w.state.View()
 }
 
+func (*world) DrainImpact(v *state.View, node string) []string {
+	return decide.DrainImpact(v, node, plan.Now{Log: v.At, Wall: api.WallTime(v, v.At)})
+}
+
+func (*world) CrowdedServices(v *state.View, stack string) []state.Reason {
+	return decide.CrowdedServices(v, stack)
+}
+
 func (w *world) Age() time.Duration { return w.age }
 
 func (w *world) Voters() (string, []string) { return "n1", []string{"n1"} }
@@ -342,6 +350,9 @@ func (w *world) Operate(ctx context.Context, op api.Operation) (api.Result, erro
 		id, next, message, err := api.ChangeNode(v, op)
 		if err != nil {
 			return res, err
+		}
+		if op.Kind == api.OpNodeDrain {
+			message = strings.Join(append([]string{message}, w.DrainImpact(v, id)...), " ")
 		}
 		res.Message = message
 		item = append(item, state.Set(id, next))
