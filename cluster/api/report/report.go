@@ -55,18 +55,28 @@ func clean(s string) string {
 
 // Wrap breaks lines that are longer than width between words.
 func Wrap(text string, width int) string {
-	var out []string
-	for _, line := range strings.Split(text, "\n") {
-		row := ""
-		for _, w := range strings.Fields(line) {
-			if row != "" && utf8.RuneCountInString(row)+1+utf8.RuneCountInString(w) > width {
-				out, row = append(out, row), ""
-			}
-			row = strings.TrimPrefix(row+" "+w, " ")
+	var out strings.Builder
+	for i, line := range strings.Split(text, "\n") {
+		if i > 0 {
+			out.WriteByte('\n')
 		}
-		out = append(out, row)
+		used := 0
+		for word := range strings.FieldsSeq(line) {
+			length := utf8.RuneCountInString(word)
+			switch {
+			case used == 0:
+			case used+1+length > width:
+				out.WriteByte('\n')
+				used = 0
+			default:
+				out.WriteByte(' ')
+				used++
+			}
+			out.WriteString(word)
+			used += length
+		}
 	}
-	return strings.Join(out, "\n")
+	return out.String()
 }
 
 // Reason formats a reason with the ID that `gitopsctl explain` takes.
