@@ -33,6 +33,8 @@ whole     := /fixtures/(lab|demo/tour)$$
 # The core of the lab. `make test` runs the deployment, and `make lab` the rest. All others run in `make acceptance`.
 lab-core  := ^Test(Cluster|AgentKilled|ContainerdKilled|Reboot|BadInput|Sources|SecretsStayHidden|Volumes|Nodes)$$
 deployment := ^TestAgentKilled$$
+# Two packages per CPU, because many tests wait for timers and disks.
+at-once    = -p $$((2 * $$(getconf _NPROCESSORS_ONLN)))
 # Expands to a command that tests the packages $(2), apart from those of EXCEPT, with the flags $(1).
 test-dirs  = $(if $(filter-out $(EXCEPT),$(2)),$(1) $(TESTFLAGS) $(addprefix ./,$(filter-out $(EXCEPT),$(2))))
 
@@ -89,14 +91,13 @@ clean: ## remove what make built
 
 ##@ Test
 
-# Two packages per CPU, because many tests wait for timers and disks.
 unit: check ## run the quick tests; needs no root and installs nothing
-	@GO=$(GO) GOGC=400 .ci/test -short -timeout 5m -p $$((2 * $$(getconf _NPROCESSORS_ONLN))) $(TESTFLAGS) \
+	@GO=$(GO) GOGC=400 .ci/test -short -timeout 5m $(at-once) $(TESTFLAGS) \
 		$$($(GO) list ./... | grep -v -E '$(whole)|/$(sim)$$')
 
 test: check ## run the package tests and, as root, one real deployment
 	@.ci/deps --optional
-	@GO=$(GO) GOGC=400 .ci/test -timeout 9m -p $$((1 + $$(getconf _NPROCESSORS_ONLN))) $(TESTFLAGS) \
+	@GO=$(GO) GOGC=400 .ci/test -timeout 9m $(at-once) $(TESTFLAGS) \
 		$$($(GO) list ./... | grep -v -E -e '$(whole)' $(patsubst %,-e '/gitopsd/%$$',$(sim) $(as-root) $(EXCEPT))) \
 		+ $(call test-dirs,-short,$(as-root)) \
 		+ -count=1 -run '$(deployment)' $(TESTFLAGS) ./fixtures/lab
