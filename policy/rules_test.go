@@ -1,13 +1,16 @@
 package policy
 
 import (
+	"context"
 	"encoding/json"
 	"flag"
 	"fmt"
 	"os"
 	"path/filepath"
+	"reflect"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -21,9 +24,17 @@ var update = flag.Bool("update", false, "write what the rules find into the bad 
 
 var now = time.Date(2026, 11, 20, 12, 0, 0, 0, time.UTC)
 
+var defaultEngine = sync.OnceValues(func() (*Engine, error) { return New(context.Background(), Options{}) })
+
+// newEngine compiles the built-in rules only once for all engines that differ in their source alone.
 func newEngine(t testing.TB, o Options) *Engine {
 	t.Helper()
-	e, err := New(t.Context(), o)
+	e, err := defaultEngine()
+	if !reflect.DeepEqual(o, Options{Source: o.Source}) {
+		e, err = New(t.Context(), o)
+	} else if err == nil {
+		e, err = e.With(t.Context(), o.Source)
+	}
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -11,6 +11,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -90,7 +91,9 @@ func (f *forgeTest) startNode() {
 		"lax":      {Level: policy.Off},
 		"lax-pr-1": {Level: policy.Off, Sets: map[string]policy.Level{"baseline": policy.Off}},
 	}}
-	engine, err := policy.New(t.Context(), policy.Options{Source: rules})
+	engine, err := builtInPolicy()
+	f.check(err)
+	engine, err = engine.With(t.Context(), rules)
 	f.check(err)
 	runDir, err := os.MkdirTemp("/dev/shm", "gitopsd-test-")
 	f.check(err)
@@ -402,3 +405,5 @@ func TestInvalidForgeSettings(t *testing.T) {
 		}
 	}
 }
+
+var builtInPolicy = sync.OnceValues(func() (*policy.Engine, error) { return policy.New(context.Background(), policy.Options{}) })
