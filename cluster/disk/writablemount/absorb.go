@@ -1,7 +1,6 @@
 package writablemount
 
 import (
-	"errors"
 	"io/fs"
 	"os"
 	"syscall"
@@ -29,10 +28,12 @@ func (c *workCopy) absorb(old *workCopy) error {
 	defer to.Close()
 	for name, was := range old.Files {
 		if (entry{}).matches(from, name) && c.isUntouched(to, name, was) {
-			err = errors.Join(err, to.Remove(name))
+			if err := to.Remove(name); err != nil {
+				return err
+			}
 		}
 	}
-	if err = errors.Join(err, c.takeMountPoints(old, from)); err != nil {
+	if err := c.takeMountPoints(old, from); err != nil {
 		return err
 	}
 	err = fs.WalkDir(from.FS(), ".", func(name string, d fs.DirEntry, err error) error {
@@ -61,7 +62,10 @@ func (c *workCopy) takeMountPoints(old *workCopy, from *os.Root) error {
 		}
 		return nil
 	})
-	return errors.Join(err, c.save())
+	if err != nil {
+		return err
+	}
+	return c.save()
 }
 
 // isUntouched reports whether neither a commit nor a program has changed a path since it was as in another version.
@@ -74,7 +78,7 @@ func (c *workCopy) absorbDir(old *workCopy, from, to *os.Root, name string) erro
 	if !(entry{}).matches(to, name) || old.hasCommittedBelow(name) || c.hasFileAbove(to, name) {
 		return nil
 	}
-	if err := errors.Join(c.makeParents(to, name), move(from, to, name)); err != nil {
+	if err := c.moveIn(from, to, name); err != nil {
 		return err
 	}
 	return fs.SkipDir
@@ -112,7 +116,7 @@ func (c *workCopy) absorbFile(old *workCopy, from, to *os.Root, name string) err
 	case isCommitted && was.matches(from, name) && !hasJournals:
 		return nil
 	case isVacant: // it was never committed, or no longer is
-		return errors.Join(c.makeParents(to, name), move(from, to, name))
+		return c.moveIn(from, to, name)
 	case c.hasFileAbove(to, name) || !c.isUntouched(to, name, was) || len(c.journalsOf(to, name)) > 0:
 		if !hasJournals && (isBlank(from, name) || haveSameContent(from, to, name)) {
 			return nil
@@ -124,7 +128,7 @@ func (c *workCopy) absorbFile(old *workCopy, from, to *os.Root, name string) err
 		defer in.Close()
 	}
 	if err != nil {
-		return errors.Join(c.makeParents(to, name), move(from, to, name))
+		return c.moveIn(from, to, name)
 	}
 	// A committed file stays in the old copy, where its absence would mean that the program removed it.
 	info, err := in.Stat()
@@ -132,7 +136,13 @@ func (c *workCopy) absorbFile(old *workCopy, from, to *os.Root, name string) err
 		return err
 	}
 	owner, _ := info.Sys().(*syscall.Stat_t)
-	return errors.Join(c.overwrite(to, name, in), to.Lchown(name, int(owner.Uid), int(owner.Gid)), to.Chmod(name, info.Mode().Perm()))
+	if err := c.overwrite(to, name, in); err != nil {
+		return err
+	}
+	if err := to.Lchown(name, int(owner.Uid), int(owner.Gid)); err != nil {
+		return err
+	}
+	return to.Chmod(name, info.Mode().Perm())
 }
 
 func haveSameContent(a, b *os.Root, name string) bool {

@@ -48,20 +48,22 @@ func (c *workCopy) hasInitialMode(name string, info fs.FileInfo) bool {
 }
 
 // takeAttributes gives a path the owner and mode that were set in an earlier copy, unless they were set in this one too.
-func (c *workCopy) takeAttributes(old *workCopy, from, to *os.Root, name string) (err error) {
+func (c *workCopy) takeAttributes(old *workCopy, from, to *os.Root, name string) error {
 	was, wasErr := from.Lstat(name)
 	now, nowErr := to.Lstat(name)
 	if exists := wasErr == nil && nowErr == nil; !exists || was.Mode().Type() != now.Mode().Type() {
 		return nil
 	}
 	if owner := ownerOf(was); owner != old.Owner && ownerOf(now) == c.Owner {
-		err = to.Lchown(name, owner.UID, owner.GID)
+		if err := to.Lchown(name, owner.UID, owner.GID); err != nil {
+			return err
+		}
 	}
 	isChangedByGit := old.Files[name].Exec != c.Files[name].Exec
 	if !isChangedByGit && !old.hasInitialMode(name, was) && c.hasInitialMode(name, now) {
-		err = errors.Join(err, to.Chmod(name, was.Mode()))
+		return to.Chmod(name, was.Mode())
 	}
-	return err
+	return nil
 }
 
 // inherit gives a new copy the attributes in the tree of an earlier one, and the directories that Git does not have.

@@ -40,9 +40,11 @@ func (c *workCopy) takeCarried() error {
 		case !isVacant && haveSameContent(from, to, name):
 			return nil
 		case !isVacant:
-			err = c.moveAside(to, name)
+			if err := c.moveAside(to, name); err != nil {
+				return err
+			}
 		}
-		if err = errors.Join(err, c.makeParents(to, name), move(from, to, name)); err == nil && d.IsDir() {
+		if err = c.moveIn(from, to, name); err == nil && d.IsDir() {
 			return fs.SkipDir
 		}
 		return err
@@ -68,10 +70,22 @@ func (s *Store) TakeSeed(ctx context.Context, k Key, task, seed string, tasks Ta
 			}
 		}
 		partial := c.carriedTree() + ".partial"
-		if err := errors.Join(os.RemoveAll(c.carriedTree()), os.RemoveAll(partial), filetree.Copy(ctx, seed, partial)); err != nil {
+		if err := os.RemoveAll(c.carriedTree()); err != nil {
 			return err
 		}
-		return errors.Join(os.Rename(partial, c.carriedTree()), c.takeCarried(), c.inherit(c, seed))
+		if err := os.RemoveAll(partial); err != nil {
+			return err
+		}
+		if err := filetree.Copy(ctx, seed, partial); err != nil {
+			return err
+		}
+		if err := os.Rename(partial, c.carriedTree()); err != nil {
+			return err
+		}
+		if err := c.takeCarried(); err != nil {
+			return err
+		}
+		return c.inherit(c, seed)
 	}
 	return err
 }

@@ -214,7 +214,10 @@ func withoutOtherTeams(copies []*workCopy, team string, tasks Tasks) (own []*wor
 			err = c.remove()
 		} else if err == nil {
 			aside := filepath.Join(filepath.Dir(c.dir), replacedDir)
-			err = errors.Join(os.MkdirAll(aside, 0o700), os.Rename(c.dir, filepath.Join(aside, "stack-"+rand.Text()[:8])))
+			err = os.MkdirAll(aside, 0o700)
+			if err == nil {
+				err = os.Rename(c.dir, filepath.Join(aside, "stack-"+rand.Text()[:8]))
+			}
 		}
 		if err != nil {
 			return nil, err
@@ -274,8 +277,16 @@ func (s *Store) create(r Request, earlier []*workCopy) (*workCopy, error) {
 	}
 	c.MountPoints = map[string]bool{}
 	files := filepath.Join(c.dir, filesDir)
-	err := errors.Join(os.RemoveAll(c.dir), os.MkdirAll(files, 0o700), os.Chmod(files, 0o755), //nolint:gosec // as in a checkout
-		os.Chown(files, c.Owner.UID, c.Owner.GID))
+	err := os.RemoveAll(c.dir)
+	if err == nil {
+		err = os.MkdirAll(files, 0o700)
+	}
+	if err == nil {
+		err = os.Chmod(files, 0o755) //nolint:gosec // as in a checkout
+	}
+	if err == nil {
+		err = os.Chown(files, c.Owner.UID, c.Owner.GID)
+	}
 	if err == nil {
 		err = c.update(r.Version)
 	}
@@ -435,7 +446,8 @@ func (s *Store) sweep(dir string, limit int, tasksOf func(Key) Tasks, useOf func
 	copies, settleErr := settle(copies, "", tasksOf(copies[0].Key))
 	for _, c := range copies {
 		if use.DeployedAt != nil {
-			settleErr = errors.Join(settleErr, c.noteDeployed(use.DeployedAt))
+			noteErr := c.noteDeployed(use.DeployedAt)
+			settleErr = errors.Join(settleErr, noteErr)
 		}
 	}
 	status, err := describe(copies, limit)
@@ -444,7 +456,10 @@ func (s *Store) sweep(dir string, limit int, tasksOf func(Key) Tasks, useOf func
 	if err = errors.Join(settleErr, err); err != nil || use.IsNeeded || len(last.Tasks) > 0 || isKept {
 		return status, err
 	}
-	return Status{}, errors.Join(copies[0].remove(), os.RemoveAll(dir))
+	if err := copies[0].remove(); err != nil {
+		return Status{}, err
+	}
+	return Status{}, os.RemoveAll(dir)
 }
 
 func describe(copies []*workCopy, limit int) (status Status, err error) {
@@ -468,7 +483,13 @@ func describe(copies []*workCopy, limit int) (status Status, err error) {
 // remove deletes a copy. It loses its number first, so that an interrupted deletion is not taken for a program's.
 func (c *workCopy) remove() error {
 	old := filepath.Join(filepath.Dir(c.dir), "old")
-	return errors.Join(os.RemoveAll(old), os.Rename(c.dir, old), os.RemoveAll(old))
+	if err := os.RemoveAll(old); err != nil {
+		return err
+	}
+	if err := os.Rename(c.dir, old); err != nil {
+		return err
+	}
+	return os.RemoveAll(old)
 }
 
 func hasFiles(dir string) (found bool) {

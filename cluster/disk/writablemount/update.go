@@ -16,6 +16,8 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/gitopsd/gitopsd/cluster/disk/filecopy"
 )
 
 // This file changes the files of a copy.
@@ -100,7 +102,10 @@ func (c *workCopy) uncover(root *os.Root, removed string) error {
 		wasDisplaced := err == nil && (name == removed || !info.IsDir())
 		isVacant := (entry{}).matches(root, name) && !c.hasFileAbove(root, name)
 		if wasDisplaced && isVacant {
-			return errors.Join(c.makeParents(root, name), c.moveWithJournals(aside, root, name))
+			if err := c.makeParents(root, name); err != nil {
+				return err
+			}
+			return c.moveWithJournals(aside, root, name)
 		}
 	}
 	return nil
@@ -202,7 +207,10 @@ func (c *workCopy) replace(root *os.Root, name string, was, want entry, src sour
 		if isRemoval {
 			return nil
 		}
-		return errors.Join(root.Symlink(want.Link, name), inheritOwner(root, name))
+		if err := root.Symlink(want.Link, name); err != nil {
+			return err
+		}
+		return inheritOwner(root, name)
 	}
 	in, err := src.open(name)
 	if err != nil {
@@ -214,7 +222,10 @@ func (c *workCopy) replace(root *os.Root, name string, was, want entry, src sour
 	}
 	if info != nil && info.Mode().IsRegular() && was.Exec == want.Exec { // it may be a new file by now
 		owner := ownerOf(info)
-		return errors.Join(root.Lchown(name, owner.UID, owner.GID), root.Chmod(name, info.Mode().Perm()))
+		if err := root.Lchown(name, owner.UID, owner.GID); err != nil {
+			return err
+		}
+		return root.Chmod(name, info.Mode().Perm())
 	}
 	if want.Exec {
 		return root.Chmod(name, 0o755)
@@ -234,7 +245,11 @@ func (c *workCopy) noteDisplaced(name string, was entry) {
 
 // overwrite keeps the inode of an existing file, because it may be mounted. It replaces anything else, and a program
 // that is running.
-func (c *workCopy) overwrite(root *os.Root, name string, in io.Reader) error {
+func (c *workCopy) overwrite(root *os.Root, name string, in *os.File) error {
+	info, err := in.Stat()
+	if err != nil {
+		return err
+	}
 	out, err := openRegular(root, name, os.O_WRONLY)
 	if err != nil {
 		if err := root.Remove(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -243,10 +258,13 @@ func (c *workCopy) overwrite(root *os.Root, name string, in io.Reader) error {
 		if out, err = root.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600); err != nil {
 			return err
 		}
-		err = errors.Join(out.Chmod(0o644), inheritOwner(root, name))
+		if err = out.Chmod(0o644); err == nil {
+			err = inheritOwner(root, name)
+		}
 	}
-	size, copyErr := io.Copy(out, in)
-	err = errors.Join(err, copyErr, out.Truncate(size))
+	if err == nil {
+		err = filecopy.Overwrite(out, in, info.Size())
+	}
 	if !c.isNew { // after a power cut, a lost update would look like a program's write
 		err = errors.Join(err, out.Sync())
 	}
@@ -279,7 +297,13 @@ func (c *workCopy) makeParents(root *os.Root, name string) error {
 			return err
 		}
 	}
-	return errors.Join(root.Mkdir(dir, 0o700), root.Chmod(dir, 0o755), inheritOwner(root, dir))
+	if err := root.Mkdir(dir, 0o700); err != nil {
+		return err
+	}
+	if err := root.Chmod(dir, 0o755); err != nil {
+		return err
+	}
+	return inheritOwner(root, dir)
 }
 
 // asideDir returns the directory for the files that were written while the copy had a version.
@@ -317,10 +341,12 @@ func (c *workCopy) reserveAside(name string) (*os.Root, error) {
 		}
 		earlier := at + ".~" + strconv.Itoa(number)
 		for _, file := range append(c.journalsOf(aside, at), at) {
-			err = errors.Join(err, aside.Rename(file, earlier+strings.TrimPrefix(file, at)))
+			if err := aside.Rename(file, earlier+strings.TrimPrefix(file, at)); err != nil {
+				return nil, errors.Join(err, aside.Close())
+			}
 		}
 	}
-	if err = errors.Join(err, aside.MkdirAll(path.Dir(name), 0o700)); err != nil {
+	if err := aside.MkdirAll(path.Dir(name), 0o700); err != nil {
 		return nil, errors.Join(err, aside.Close())
 	}
 	return aside, nil
@@ -403,6 +429,14 @@ func (c *workCopy) restore(root *os.Root, name, from string, v Version) error {
 		return err
 	}
 	return aside.Remove(name)
+}
+
+// moveIn moves a path into the copy, and creates the directories above it.
+func (c *workCopy) moveIn(from, to *os.Root, name string) error {
+	if err := c.makeParents(to, name); err != nil {
+		return err
+	}
+	return move(from, to, name)
 }
 
 // move renames a path to the same one in another root.

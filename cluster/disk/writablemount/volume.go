@@ -57,19 +57,23 @@ func Claim(dir string, vol state.Volume, team string) (string, error) {
 		c.Stack = vol.Stack
 		c.Team = team
 		c.Tasks = map[string]bool{}
-		err = errors.Join(err, c.save())
+		if err := c.save(); err != nil {
+			return "", err
+		}
 	}
-	if err != nil || vol.Kind.IsWorkCopy() {
-		return dir, err
+	if vol.Kind.IsWorkCopy() {
+		return dir, nil
 	}
 	if len(copies) == 0 {
 		return "", errors.New("the snapshot has no files for it")
 	}
 	last := copies[len(copies)-1]
 	for _, c := range copies[:len(copies)-1] {
-		err = errors.Join(err, last.absorb(c))
+		if err := last.absorb(c); err != nil {
+			return "", err
+		}
 	}
-	return last.mountPath(), err
+	return last.mountPath(), nil
 }
 
 // Reset gives the committed files their content from Git again, and returns how many differed. What was written to

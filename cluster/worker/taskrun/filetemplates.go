@@ -1,7 +1,6 @@
 package taskrun
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -118,8 +117,12 @@ func (j *Job) refreshTemplates(ctx context.Context, c *manifest.Container, now r
 		if was, _ := os.ReadFile(path); string(was) != texts[i] && !t.IsLive() {
 			isStale = !j.Task.Spec.Job() && !c.InitContainer && !j.awaitsSuccessor()
 		} else if string(was) != texts[i] {
-			if err := cmp.Or(os.WriteFile(pending, []byte(texts[i]), 0o600), overwriteFile(pending, path)); err != nil {
-				return false, err
+			err := os.WriteFile(pending, nil, 0o600) // first, so that the signal outlasts a restart of the agent
+			if err == nil {
+				err = overwrite(path, strings.NewReader(texts[i]), int64(len(texts[i])))
+			}
+			if err != nil {
+				return false, fmt.Errorf("update template %s: %w", t.Target, err)
 			}
 		}
 		if _, err := os.Stat(pending); err == nil {

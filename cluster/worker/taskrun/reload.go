@@ -13,6 +13,7 @@ import (
 
 	"github.com/google/renameio/v2"
 
+	"github.com/gitopsd/gitopsd/cluster/disk/filecopy"
 	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -113,15 +114,19 @@ func overwriteFile(src, dst string) error {
 		return err
 	}
 	defer in.Close()
+	info, err := in.Stat()
+	if err != nil {
+		return err
+	}
+	return overwrite(dst, in, info.Size())
+}
+
+func overwrite(dst string, content io.Reader, size int64) error {
 	out, err := os.OpenFile(dst, os.O_WRONLY, 0)
 	if err != nil {
 		return err
 	}
-	size, err := io.Copy(out, in)
-	if err == nil {
-		err = out.Truncate(size)
-	}
-	return errors.Join(err, out.Close())
+	return errors.Join(filecopy.Overwrite(out, content, size), out.Close())
 }
 
 // syncTree makes dst equal to src, replacing each file atomically. The pinned paths are mount
