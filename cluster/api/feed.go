@@ -70,9 +70,11 @@ func (f *feed) fail(err error) error {
 		e = newError(Internal, err.Error())
 	}
 	if f.sse {
-		return errors.Join(err, f.send("error", "", e))
+		sendErr := f.send("error", "", e)
+		return errors.Join(err, sendErr)
 	}
-	return errors.Join(err, f.send("", "", logRecord{Error: e, Kind: e.Kind}))
+	sendErr := f.send("", "", logRecord{Error: e, Kind: e.Kind})
+	return errors.Join(err, sendErr)
 }
 
 // end finishes a stream whose context has ended. It sends the context's cause if that is an *Error.

@@ -1,7 +1,6 @@
 package api
 
 import (
-	"cmp"
 	"slices"
 	"strings"
 
@@ -78,7 +77,10 @@ func (k OperationKind) authorize(c Caller, stack string) error {
 	if err != nil {
 		return err
 	}
-	return cmp.Or(c.authorize(string(k), o.least, o.scoped), c.reach(stack))
+	if err := c.authorize(string(k), o.least, o.scoped); err != nil {
+		return err
+	}
+	return c.reach(stack)
 }
 
 // authorize is [OperationKind.authorize], except that a caller may also sync its own source, and that a forced deployment
@@ -95,7 +97,9 @@ func (op Operation) authorize(c Caller) error {
 		c.Stacks = nil
 	}
 	if op.SkipChecks { // it releases all stacks of the source
-		return cmp.Or(c.authorize("sync --skip-checks", RoleOperator, clusterScope), op.Kind.authorize(c, op.Stack))
+		if err := c.authorize("sync --skip-checks", RoleOperator, clusterScope); err != nil {
+			return err
+		}
 	}
 	return op.Kind.authorize(c, op.Stack)
 }

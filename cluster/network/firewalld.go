@@ -72,7 +72,10 @@ func (m *Manager) ensureZone(ctx context.Context, conn *nftables.Conn, table *nf
 }
 
 func (m *Manager) addZone(ctx context.Context) error {
-	if err := errors.Join(os.MkdirAll(m.cfg.StateDir, 0o700), replaceFile(m.firewalldRecord(), nil)); err != nil {
+	if err := os.MkdirAll(m.cfg.StateDir, 0o700); err != nil {
+		return err
+	}
+	if err := replaceFile(m.firewalldRecord(), nil); err != nil {
 		return err
 	}
 	if m.cfg.Temporary {
@@ -108,12 +111,12 @@ func (m *Manager) removeZone(ctx context.Context) error {
 	if m.cfg.Temporary {
 		err = firewallCmd(ctx, "--zone=trusted", "--remove-interface="+m.bridgePrefix()+"+")
 	} else {
-		err = errors.Join(
-			firewallCmd(ctx, "--permanent", "--delete-policy="+m.firewalldPolicy()),
-			firewallCmd(ctx, "--permanent", "--delete-zone="+m.firewalldZone()),
-			// Otherwise a new installation would take the zone that is still active for the administrator's.
-			firewallCmd(ctx, "--zone="+m.firewalldZone(), "--remove-interface="+m.bridgePrefix()+"+",
-				"--remove-interface="+m.overlayLink()))
+		policyErr := firewallCmd(ctx, "--permanent", "--delete-policy="+m.firewalldPolicy())
+		zoneErr := firewallCmd(ctx, "--permanent", "--delete-zone="+m.firewalldZone())
+		// Otherwise a new installation would take the zone that is still active for the administrator's.
+		interfaceErr := firewallCmd(ctx, "--zone="+m.firewalldZone(), "--remove-interface="+m.bridgePrefix()+"+",
+			"--remove-interface="+m.overlayLink())
+		err = errors.Join(policyErr, zoneErr, interfaceErr)
 	}
 	if err != nil {
 		m.log.Warn("failed to remove the zone from firewalld; it has no effect without gitopsd", "error", err)

@@ -68,7 +68,10 @@ func (m *Manager) forwarding() Forwarding {
 			return
 		}
 		err := os.MkdirAll(m.cfg.StateDir, 0o700)
-		if err = errors.Join(err, replaceFile(m.forwardingFile(), []byte(m.defaultForwarding))); err != nil {
+		if err == nil {
+			err = replaceFile(m.forwardingFile(), []byte(m.defaultForwarding))
+		}
+		if err != nil {
 			m.log.Warn("failed to save the forwarding mode; pass --forwarding to keep it",
 				"mode", m.defaultForwarding, "error", err)
 		}

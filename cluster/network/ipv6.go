@@ -71,14 +71,17 @@ func (m *Manager) SetIPv6(ctx context.Context, config IPv6) error {
 	if err == nil && !hadTable && m.hasIPv6Table() {
 		_, err = m.EnsureForwarding(ctx)
 	}
-	return cmp.Or(errors.Join(err, m.writeNames()), m.ipv6.overlap)
+	namesErr := m.writeNames()
+	return cmp.Or(errors.Join(err, namesErr), m.ipv6.overlap)
 }
 
 // checkIPv6 repairs the configuration, and notices that the host has gained IPv6. Its errors are left to SetIPv6,
 // because they do not affect IPv4.
 func (m *Manager) checkIPv6() {
 	wasFailing := m.ipv6.failed
-	if err := errors.Join(m.applyIPv6(), m.writeNames()); err != nil && !wasFailing {
+	applyErr := m.applyIPv6()
+	namesErr := m.writeNames()
+	if err := errors.Join(applyErr, namesErr); err != nil && !wasFailing {
 		m.log.Warn("failed to configure IPv6 for tasks", "error", err)
 	}
 }

@@ -185,7 +185,9 @@ func (m *Manager) enableIPv6Forwarding(writeRules func() error) error {
 			uplinks = append(uplinks, l.Attrs().Name)
 		}
 	}
-	if err := errors.Join(replaceFile(m.forwarding6File(), []byte(strings.Join(uplinks, "\n"))), writeRules()); err != nil {
+	recordErr := replaceFile(m.forwarding6File(), []byte(strings.Join(uplinks, "\n")))
+	rulesErr := writeRules()
+	if err := errors.Join(recordErr, rulesErr); err != nil {
 		return err
 	}
 	return keepAdvertisedRoutes(func() error {

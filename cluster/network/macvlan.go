@@ -59,13 +59,20 @@ func wireMacvlan(p wiring, side netlink.Link, host, ns *os.File) error {
 	}
 	address := &netlink.Addr{IPNet: ipNet(netip.PrefixFrom(p.Address, p.LAN.Subnet.Bits()))}
 	// The announcement tells switches and neighbors that the address has moved here.
-	err = errors.Join(writeSysctl("net.ipv4.conf."+l.Attrs().Name+".arp_notify", "1"),
-		netlink.AddrReplace(l, address), netlink.LinkSetUp(l))
+	err = writeSysctl("net.ipv4.conf."+l.Attrs().Name+".arp_notify", "1")
+	if err == nil {
+		err = netlink.AddrReplace(l, address)
+	}
+	if err == nil {
+		err = netlink.LinkSetUp(l)
+	}
 	if err != nil {
 		return fmt.Errorf("configure macvlan address %s: %w", p.Address, err)
 	}
-	err = errors.Join(netlink.RouteReplace(linkRoute(p.bridge.Gateway, side.Attrs().Index)),
-		h.RouteReplace(linkRoute(p.Address, p.bridge.index)))
+	err = netlink.RouteReplace(linkRoute(p.bridge.Gateway, side.Attrs().Index))
+	if err == nil {
+		err = h.RouteReplace(linkRoute(p.Address, p.bridge.index))
+	}
 	if err == nil && p.gateway {
 		err = netlink.RouteReplace(&netlink.Route{LinkIndex: l.Attrs().Index, Gw: p.LAN.Router.AsSlice()})
 	}

@@ -187,7 +187,8 @@ func (m *Manager) Prepare(ctx context.Context) (Neighbours, error) {
 	m.checkIPv6()
 	near, err := m.EnsureForwarding(ctx)
 	if len(m.policy.Guarded) > 0 {
-		err = errors.Join(err, m.applyGuard())
+		guardErr := m.applyGuard()
+		err = errors.Join(err, guardErr)
 	}
 	if m.peersSet {
 		overlayErr := m.applyOverlay(false)

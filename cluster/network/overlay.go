@@ -110,9 +110,12 @@ func (m *Manager) SetPeers(ctx context.Context, peers []Peer) error {
 	if err == nil {
 		err = m.applyOverlay(true)
 	}
-	err = errors.Join(err, m.proxyRemoteHosts(earlier), m.routeTasks(before))
+	proxyErr := m.proxyRemoteHosts(earlier)
+	routeErr := m.routeTasks(before)
+	err = errors.Join(err, proxyErr, routeErr)
 	if !reflect.DeepEqual(m.remoteIPv6(), m.ipv6.remote) {
-		err = errors.Join(err, m.applyIPv6())
+		ipv6Err := m.applyIPv6()
+		err = errors.Join(err, ipv6Err)
 	}
 	m.peersApplied = err == nil
 	return errors.Join(refused, err)
@@ -290,7 +293,9 @@ func (m *Manager) overlayLink() string { return m.cfg.Name + "-overlay" }
 // call.
 func (m *Manager) applyOverlay(changed bool) error {
 	if len(m.peers) == 0 || m.cfg.Overlay == Routes {
-		return errors.Join(m.routeBlocks(0, 0), m.removeOverlay())
+		routeErr := m.routeBlocks(0, 0)
+		removeErr := m.removeOverlay()
+		return errors.Join(routeErr, removeErr)
 	}
 	l, fresh, err := m.ensureOverlay()
 	if err == nil && (changed || fresh) {

@@ -69,11 +69,14 @@ func (m *Manager) SetPolicy(_ context.Context, p Policy) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.policy = policyState{Policy: p, isSet: true}
-	m.policy.err = errors.Join(m.applyGuard(), m.apply())
+	guardErr := m.applyGuard()
+	applyErr := m.apply()
+	m.policy.err = errors.Join(guardErr, applyErr)
 	if len(p.Guarded) > 0 && !m.bridgeNetfilter {
 		m.policy.err = errors.New("the kernel module br_netfilter is missing; install and load it")
 	}
-	return errors.Join(m.policy.err, m.writeNames())
+	namesErr := m.writeNames()
+	return errors.Join(m.policy.err, namesErr)
 }
 
 // checkEnforced returns an error if a task would start without the policy that applies to it.

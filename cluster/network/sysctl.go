@@ -83,7 +83,11 @@ func (m *Manager) enableForwarding() error {
 	if err != nil {
 		return err
 	}
-	if err = errors.Join(os.MkdirAll(m.cfg.StateDir, 0o700), replaceFile(m.savedSysctlsFile(), data)); err != nil {
+	err = os.MkdirAll(m.cfg.StateDir, 0o700)
+	if err == nil {
+		err = replaceFile(m.savedSysctlsFile(), data)
+	}
+	if err != nil {
 		err = replaceFile(m.spareSysctlsFile(), data)
 	}
 	if err != nil { // the tasks' networking matters more than the record

@@ -126,7 +126,9 @@ func (m *Manager) send(spec tableSpec) error {
 // smaller transactions still work.
 func growSocketBuffers(conn *rawnetlink.Conn) error {
 	const bytes = 64 << 20
-	return errors.Join(conn.SetWriteBuffer(bytes), conn.SetReadBuffer(bytes))
+	writeErr := conn.SetWriteBuffer(bytes)
+	readErr := conn.SetReadBuffer(bytes)
+	return errors.Join(writeErr, readErr)
 }
 
 // elementsPerMessage keeps a list of elements below 64 KiB, the limit of a netlink attribute. It is even, because the

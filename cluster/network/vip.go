@@ -83,10 +83,12 @@ func (m *Manager) SetBalancing(ctx context.Context, b Balancing) error {
 	}
 	err := m.routeTasks(routes)
 	if next := b.backends(); len(next) > 0 && (!complete || previous.backends().losesBackend(next)) {
-		err = errors.Join(err, deleteFlows(next))
+		deleteErr := deleteFlows(next)
+		err = errors.Join(err, deleteErr)
 	}
 	if len(b.Lost) > 0 && (!complete || !slices.Equal(previous.Lost, b.Lost)) {
-		err = errors.Join(err, m.resetLostFlows())
+		resetErr := m.resetLostFlows()
+		err = errors.Join(err, resetErr)
 	}
 	m.balancingApplied = err == nil
 	return err

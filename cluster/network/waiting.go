@@ -131,7 +131,10 @@ func (r *waitingRoom) filter(w Wait, lifetime time.Duration) error {
 	}
 	waiting, errWaiting := addPortSet(conn, input.Table, waitingSet, w.Ports, lifetime)
 	refused, errRefused := addPortSet(conn, input.Table, "refused", w.Refused, lifetime+RefusalTime)
-	if err := errors.Join(errWaiting, errRefused, conn.AddSet(callers, addrs)); err != nil {
+	if err := errors.Join(errWaiting, errRefused); err != nil {
+		return err
+	}
+	if err := conn.AddSet(callers, addrs); err != nil {
 		return err
 	}
 	isCaller := func(offset uint32) []expr.Any {

@@ -1,7 +1,6 @@
 package worker
 
 import (
-	"cmp"
 	"os"
 	"slices"
 
@@ -48,7 +47,10 @@ func (w *Worker) CheckHostPaths(spec *manifest.Service) error {
 			}
 			real, err := taskrun.ResolveLinks(m.Source)
 			if err == nil {
-				err = cmp.Or(j.AwaitDisk(m.Source, real), j.AwaitReadOnlyPath(m, real))
+				err = j.AwaitDisk(m.Source, real)
+			}
+			if err == nil {
+				err = j.AwaitReadOnlyPath(m, real)
 			}
 			if err != nil {
 				return err

@@ -94,7 +94,8 @@ func (w *Worker) StartServices(ctx context.Context, keys []string) (bool, error)
 		for _, key := range keys {
 			if _, isStopped := w.localStops[key]; isStopped {
 				wasStopped = true
-				err = errors.Join(err, w.endStop(key))
+				endErr := w.endStop(key)
+				err = errors.Join(err, endErr)
 			}
 		}
 		return err

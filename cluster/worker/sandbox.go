@@ -137,7 +137,9 @@ func (w *Worker) RemoveSandbox(ctx context.Context, name string) error {
 		j.Action.Containers = []string{c.ID}
 	}
 	if err == nil || errors.Is(err, runtime.ErrNotFound) {
-		err = errors.Join(j.Reap(ctx), os.RemoveAll(w.host.LogDir(j.Action.Task, "")))
+		reapErr := j.Reap(ctx)
+		removeErr := os.RemoveAll(w.host.LogDir(j.Action.Task, ""))
+		err = errors.Join(reapErr, removeErr)
 	}
 	w.post(ctx, func() { w.memoryOf(j.Action.Task).Busy, w.dirty = false, true }) // the loop reaps what is left
 	return err

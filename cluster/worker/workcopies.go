@@ -91,7 +91,8 @@ func (w *Worker) SweepWorkCopies(ctx context.Context) (out []volumes.WrittenFile
 		func(key writablemount.Key) writablemount.Tasks { return w.host.WorkCopyTasks(ctx, key, "") },
 		w.useOfWorkCopy)
 	for _, s := range all {
-		err = errors.Join(err, w.host.RecordWorkCopy(ctx, view, s))
+		recordErr := w.host.RecordWorkCopy(ctx, view, s)
+		err = errors.Join(err, recordErr)
 		if len(s.Written) == 0 && s.Replaced == "" {
 			continue
 		}

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"errors"
 	"fmt"
 	"os"
 	"runtime"
@@ -27,7 +26,15 @@ var allowedCalls = []uint32{
 func confine() error {
 	err := unix.Setrlimit(unix.RLIMIT_DATA, &unix.Rlimit{Cur: 2 * maxMemory, Max: 2 * maxMemory})
 	if os.Geteuid() == 0 {
-		err = errors.Join(err, syscall.Setgroups(nil), syscall.Setgid(nobody), syscall.Setuid(nobody))
+		if err == nil {
+			err = syscall.Setgroups(nil)
+		}
+		if err == nil {
+			err = syscall.Setgid(nobody)
+		}
+		if err == nil {
+			err = syscall.Setuid(nobody)
+		}
 	}
 	if err != nil {
 		return fmt.Errorf("drop privileges: %w", err)

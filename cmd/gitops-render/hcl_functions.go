@@ -54,7 +54,10 @@ func textFunction(f func(string) (string, error)) function.Function {
 
 func (e evaluator) readFile(name string) (string, error) {
 	var info pathInfo
-	if err := cmp.Or(e.parent.out.Encode(response{Path: cmp.Or(name, ".")}), e.parent.in.Decode(&info)); err != nil {
+	if err := e.parent.out.Encode(response{Path: cmp.Or(name, ".")}); err != nil {
+		return "", err
+	}
+	if err := e.parent.in.Decode(&info); err != nil {
 		return "", err
 	}
 	if info.Error != "" {

@@ -34,7 +34,11 @@ func (f *callerFiles) stat(name string) (pathInfo, error) {
 	name = path.Join("/", filepath.ToSlash(name))
 	info, ok := f.known[name]
 	if !ok {
-		if err := errors.Join(f.parent.out.Encode(response{Path: name}), f.parent.in.Decode(&info)); err != nil {
+		err := f.parent.out.Encode(response{Path: name})
+		if err == nil {
+			err = f.parent.in.Decode(&info)
+		}
+		if err != nil {
 			fail("ask for %s: %v", name, err)
 		}
 		f.known[name] = info

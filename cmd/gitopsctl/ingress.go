@@ -158,7 +158,8 @@ Exit codes: 0 success, 2 error.`,
 func copyChangedSettings(from, to *pflag.FlagSet) (err error) {
 	from.VisitAll(func(f *pflag.Flag) {
 		if f.Changed {
-			err = errors.Join(err, to.Set(f.Name, settingText(f)))
+			setErr := to.Set(f.Name, settingText(f))
+			err = errors.Join(err, setErr)
 		}
 	})
 	if err == nil && to.NFlag() == 0 {

@@ -459,5 +459,6 @@ func (c *cli) followRun(ctx context.Context, o logsOptions) error {
 		}
 		return p.line(l)
 	})
-	return cmp.Or(err, p.finish())
+	finishErr := p.finish()
+	return cmp.Or(err, finishErr)
 }

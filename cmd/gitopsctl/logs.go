@@ -114,7 +114,8 @@ func (c *cli) logs(ctx context.Context, o logsOptions) error {
 	} else {
 		err = c.unlessSilent(ctx, q, p.line)
 	}
-	err = cmp.Or(err, p.finish())
+	finishErr := p.finish()
+	err = cmp.Or(err, finishErr)
 	if err == nil && !p.hasPrinted && !q.Follow && o.since+o.until == "" && q.Tail != 0 {
 		c.explainEmptyLog(st, q)
 	}

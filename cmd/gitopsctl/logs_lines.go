@@ -31,7 +31,8 @@ func (p *logPrinter) join(l api.LogLine) (api.LogLine, bool) {
 // finish prints the lines whose end has not arrived.
 func (p *logPrinter) finish() (err error) {
 	for _, l := range p.unfinished {
-		err = errors.Join(err, p.print(l))
+		printErr := p.print(l)
+		err = errors.Join(err, printErr)
 	}
 	return err
 }

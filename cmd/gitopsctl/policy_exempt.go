@@ -158,7 +158,10 @@ func (c *cli) exempt(ctx context.Context, entries []exemption, yes bool) error {
 	}
 	if !yes {
 		question := "this exempts " + entries[0].Stack + " from what is listed above, until " + entries[0].Until
-		if err := cmp.Or(c.flush(), c.ask(ctx, strings.Replace(question, "until never", "permanently", 1), "--yes")); err != nil {
+		if err := c.flush(); err != nil {
+			return err
+		}
+		if err := c.ask(ctx, strings.Replace(question, "until never", "permanently", 1), "--yes"); err != nil {
 			return err
 		}
 	}
@@ -202,7 +205,10 @@ func (c *cli) awaitAllowed(ctx context.Context, stack string, before int) error 
 // withExemptions appends entries to the text of a valid exemptions.yaml, and keeps its comments.
 func withExemptions(text []byte, entries []exemption) ([]byte, error) {
 	var old, added yaml.Node
-	if err := errors.Join(yaml.Unmarshal(text, &old), added.Encode(map[string][]exemption{"exemptions": entries})); err != nil {
+	if err := yaml.Unmarshal(text, &old); err != nil {
+		return nil, err
+	}
+	if err := added.Encode(map[string][]exemption{"exemptions": entries}); err != nil {
 		return nil, err
 	}
 	root := &added

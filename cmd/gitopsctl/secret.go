@@ -89,7 +89,8 @@ func readPassword(ctx context.Context, fd int) ([]byte, error) {
 		return nil, err
 	}
 	value, err := interruptible(ctx, func() ([]byte, error) { return term.ReadPassword(fd) })
-	return value, errors.Join(err, term.Restore(fd, before))
+	restoreErr := term.Restore(fd, before)
+	return value, errors.Join(err, restoreErr)
 }
 
 func (c *cli) secretListCmd() *cobra.Command {

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -47,7 +46,10 @@ func (c *cli) importCheckout(ctx context.Context, o renderOptions, stack string,
 		c.writeTable(t)
 	}
 	if len(replaced) > 0 && !yes {
-		if err := cmp.Or(c.flush(), c.ask(ctx, "this replaces the stored "+state.ListSome(replaced), "--yes")); err != nil {
+		if err := c.flush(); err != nil {
+			return err
+		}
+		if err := c.ask(ctx, "this replaces the stored "+state.ListSome(replaced), "--yes"); err != nil {
 			return err
 		}
 	}

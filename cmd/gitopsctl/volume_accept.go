@@ -82,7 +82,8 @@ func (c *cli) acceptVolumes(ctx context.Context, refs []string, yes bool) (err e
 		}
 	}
 	for _, key := range keys {
-		err = errors.Join(err, c.giveUpVolume(ctx, api.AcceptVolume.With(api.Operation{Volume: key}, struct{}{}), yes))
+		acceptErr := c.giveUpVolume(ctx, api.AcceptVolume.With(api.Operation{Volume: key}, struct{}{}), yes)
+		err = errors.Join(err, acceptErr)
 	}
 	return err
 }

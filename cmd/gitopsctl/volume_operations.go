@@ -145,7 +145,8 @@ func (c *cli) runCheckedOperation(
 		}
 	}
 	if c.structured() && len(done) > 0 {
-		return errors.Join(err, c.printData(done))
+		printErr := c.printData(done)
+		return errors.Join(err, printErr)
 	}
 	for _, op := range done {
 		if op.Error == "" {

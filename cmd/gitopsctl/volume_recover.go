@@ -58,7 +58,8 @@ func (c *cli) recoverAll(ctx context.Context, op api.Operation, base snapshotCho
 		}
 	}
 	if c.structured() {
-		failed = errors.Join(failed, c.printData(list(results)))
+		printErr := c.printData(list(results))
+		failed = errors.Join(failed, printErr)
 	}
 	return errors.Join(failed, c.checkNoVolumesOn(ctx, lost))
 }

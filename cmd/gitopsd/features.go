@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"path/filepath"
 
@@ -86,7 +85,12 @@ func (d *daemon) features(node *cluster.Node) []feature.Feature {
 		monitor.New(host, metricsAddress),
 		selfcheck.New(host, selfcheck.Config{
 			Dirs: []string{o.dataDir, inData("log"), inData("logs"), dirs.DataRoot}, LogFault: d.config.Store.Fault,
-			ListenFault: func() error { return cmp.Or(node.Member().ListenFault(), d.listenFault()) },
+			ListenFault: func() error {
+				if err := node.Member().ListenFault(); err != nil {
+					return err
+				}
+				return d.listenFault()
+			},
 		}),
 		diskspace.New(host, diskspace.Config{
 			Store: d.runtime, History: o.imageHistory, DataDir: o.dataDir, DataRoot: dirs.DataRoot, LogDir: dirs.LogDir,

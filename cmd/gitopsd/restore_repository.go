@@ -67,7 +67,10 @@ func (r *stateRepository) open(cmd *cobra.Command, location string) (*os.File, e
 	}
 	ctx, cancel := context.WithTimeout(cmd.Context(), fetchStateTimeout)
 	defer cancel()
-	err = errors.Join(os.Remove(spool.Name()), volumeops.FetchClusterState(ctx, r.spec, r.snapshot, spool))
+	err = os.Remove(spool.Name())
+	if err == nil {
+		err = volumeops.FetchClusterState(ctx, r.spec, r.snapshot, spool)
+	}
 	if err == nil {
 		_, err = spool.Seek(0, io.SeekStart)
 	}

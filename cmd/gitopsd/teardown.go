@@ -166,7 +166,9 @@ func (o *options) removeInstance(ctx context.Context, log *slog.Logger) error {
 			_ = unix.Unmount(dir, unix.MNT_DETACH)
 		}
 	}
-	if err := errors.Join(append(errs, os.RemoveAll(o.runDir), os.Remove(o.instanceLock()))...); err != nil {
+	errs = append(errs, os.RemoveAll(o.runDir))
+	errs = append(errs, os.Remove(o.instanceLock()))
+	if err := errors.Join(errs...); err != nil {
 		return err
 	}
 	return os.RemoveAll(o.homeFile())

@@ -99,7 +99,10 @@ func writeBlob(files *os.Root, objects *objectStore, e *entry) error {
 	h := blobHash(e.Size)
 	start := &headBuffer{limit: len(lfsStart)}
 	n, err := io.Copy(io.MultiWriter(f, h, start), io.LimitReader(r, e.Size+1))
-	if err = errors.Join(err, f.Chmod(perm), f.Close()); err != nil {
+	if err == nil {
+		err = f.Chmod(perm)
+	}
+	if err = errors.Join(err, f.Close()); err != nil {
 		return err
 	}
 	if n != e.Size || hex.EncodeToString(h.Sum(nil)) != e.ID {

@@ -59,7 +59,10 @@ func readKnownHosts(text string) (*knownHosts, error) {
 		if errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
-		if err := cmp.Or(err, k.add(name, string(raw))); err != nil {
+		if err != nil {
+			return nil, err
+		}
+		if err := k.add(name, string(raw)); err != nil {
 			return nil, err
 		}
 		found = true

@@ -102,7 +102,10 @@ func (c *Checkout) downloadLFS(
 	ctx context.Context, dir string, batch []lfsPointer, failures map[lfsPointer]error,
 ) error {
 	from, err := c.originOf(dir)
-	if err := cmp.Or(err, os.MkdirAll(c.lfsCache(), 0o700)); err != nil {
+	if err != nil {
+		return err
+	}
+	if err := os.MkdirAll(c.lfsCache(), 0o700); err != nil {
 		return err
 	}
 	open := from.openLocalLFS
@@ -177,7 +180,10 @@ func (p lfsPointer) writeVerified(file string, content io.Reader, mode fs.FileMo
 	defer os.Remove(tmp.Name())
 	sum := sha256.New()
 	size, err := io.Copy(io.MultiWriter(tmp, sum), io.LimitReader(content, p.Size+1))
-	if err := errors.Join(err, tmp.Chmod(mode), tmp.Close()); err != nil {
+	if err == nil {
+		err = tmp.Chmod(mode)
+	}
+	if err := errors.Join(err, tmp.Close()); err != nil {
 		return err
 	}
 	if size != p.Size || hex.EncodeToString(sum.Sum(nil)) != p.OID {

@@ -187,7 +187,10 @@ func (e *treeEditor) mergeTrees(origin, base, head plumbing.Hash) (plumbing.Hash
 	ours := map[string]fileChange{}
 	theirs := map[string]fileChange{}
 	result := map[string]leaf{}
-	if err := cmp.Or(e.diff("", origin, base, ours), e.diff("", origin, head, theirs)); err != nil {
+	if err := e.diff("", origin, base, ours); err != nil {
+		return base, err
+	}
+	if err := e.diff("", origin, head, theirs); err != nil {
 		return base, err
 	}
 	for name, change := range theirs {

@@ -3,7 +3,6 @@ package git
 import (
 	"bufio"
 	"bytes"
-	"cmp"
 	"compress/zlib"
 	"context"
 	"encoding/binary"
@@ -129,7 +128,10 @@ func (p *packReader) baseOffset(entry int64) (int64, error) {
 // expand writes the content of o. base is the content of its base if o is a delta.
 func (p *packReader) expand(ctx context.Context, w io.Writer, pack io.ReaderAt, o packedObject, base *spool) error {
 	p.seek(pack, o.data)
-	if err := cmp.Or(ctx.Err(), p.inflate()); err != nil {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	if err := p.inflate(); err != nil {
 		return err
 	}
 	if o.kind.IsDelta() {

@@ -77,7 +77,8 @@ func (s *httpSession) uploadPack(
 	s.filter = filter
 	response, err := s.upload.UploadPack(ctx, request)
 	if err != nil {
-		return nil, cmp.Or(s.failure, restoreDecodeError(err))
+		err = restoreDecodeError(err)
+		return nil, cmp.Or(s.failure, err)
 	}
 	return response, nil
 }

@@ -519,7 +519,17 @@ func (r *repository) reclone(ctx context.Context, tip Tip) error {
 	n.close()
 	r.objects.close()
 	old := r.dir + ".old"
-	if err := errors.Join(os.RemoveAll(old), os.Rename(r.dir, old), os.Rename(fresh, r.dir), os.RemoveAll(old)); err != nil {
+	err = os.RemoveAll(old)
+	if err == nil {
+		err = os.Rename(r.dir, old)
+	}
+	if err == nil {
+		err = os.Rename(fresh, r.dir)
+	}
+	if err == nil {
+		err = os.RemoveAll(old)
+	}
+	if err != nil {
 		return fail(StoreFailed, err.Error(), "")
 	}
 	r.tips = n.tips

@@ -205,11 +205,13 @@ func (r *sshSession) uploadPack(
 	_ context.Context, request *packp.UploadPackRequest, filter responseFilter,
 ) (*packp.UploadPackResponse, error) {
 	var out bytes.Buffer
-	err := errors.Join(
-		request.UploadRequest.Encode(&out),
-		request.UploadHaves.Encode(&out, false),
-		pktline.NewEncoder(&out).EncodeString("done\n"),
-	)
+	err := request.UploadRequest.Encode(&out)
+	if err == nil {
+		err = request.UploadHaves.Encode(&out, false)
+	}
+	if err == nil {
+		err = pktline.NewEncoder(&out).EncodeString("done\n")
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -1,7 +1,6 @@
 package git
 
 import (
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -58,7 +57,10 @@ func (s *Store) updateWorktree(ctx context.Context, key string, from *objectStor
 	old := s.swapWorktree(key, nil)
 	if _, err := os.Stat(dir); err != nil || old == nil {
 		old = &listing{}
-		if err := cmp.Or(os.RemoveAll(dir), os.MkdirAll(dir, 0o700)); err != nil {
+		if err := os.RemoveAll(dir); err != nil {
+			return nil, err
+		}
+		if err := os.MkdirAll(dir, 0o700); err != nil {
 			return nil, err
 		}
 	}
@@ -137,7 +139,8 @@ func (s *Store) PruneWorktrees(ctx context.Context, keep []string) error {
 	if errors.Is(err, fs.ErrNotExist) {
 		err = nil
 	}
-	err = errors.Join(err, os.RemoveAll(filepath.Join(s.dir, "checkouts")))
+	checkoutsErr := os.RemoveAll(filepath.Join(s.dir, "checkouts"))
+	err = errors.Join(err, checkoutsErr)
 	for _, e := range entries {
 		if slices.ContainsFunc(keep, func(name string) bool { return worktreeKey(name) == e.Name() }) {
 			continue
@@ -147,7 +150,8 @@ func (s *Store) PruneWorktrees(ctx context.Context, keep []string) error {
 			return lockErr
 		}
 		s.swapWorktree(e.Name(), nil)
-		err = errors.Join(err, os.RemoveAll(s.worktreeDir(e.Name())))
+		removeErr := os.RemoveAll(s.worktreeDir(e.Name()))
+		err = errors.Join(err, removeErr)
 		unlock()
 	}
 	return err

@@ -73,7 +73,10 @@ type Loader struct {
 func Open(ctx context.Context, o Options) (*Loader, []Plan, error) {
 	o.Limits, o.Values = o.Limits.WithDefaults(), cmp.Or(o.Values, &manifest.Values{})
 	l := &Loader{opts: o, sets: map[string][]manifest.VariableSet{}}
-	if err := cmp.Or(l.indexReaders(), l.openTree(ctx)); err != nil {
+	if err := l.indexReaders(); err != nil {
+		return nil, nil, err
+	}
+	if err := l.openTree(ctx); err != nil {
 		return nil, nil, err
 	}
 	for _, set := range o.Values.Sets {

@@ -123,7 +123,8 @@ func (f *Files) Keep(ctx context.Context, digests []string) error {
 		}
 	}
 	err := f.fetchAll(ctx, digests)
-	return errors.Join(err, f.fetchAll(ctx, slices.Sorted(maps.Keys(f.Expand(digests)))))
+	expandedErr := f.fetchAll(ctx, slices.Sorted(maps.Keys(f.Expand(digests))))
+	return errors.Join(err, expandedErr)
 }
 
 // Replicate returns once a majority of the voters has the given local files.

@@ -110,7 +110,10 @@ func (s Store) Put(e Entry) error {
 
 // Move renames data to the path of a copy, which must be on the same file system.
 func (s Store) Move(from string, c state.Copy) error {
-	if err := cmp.Or(s.Put(Entry{Copy: c}), os.MkdirAll(filepath.Dir(c.Path), 0o700)); err != nil {
+	if err := s.Put(Entry{Copy: c}); err != nil {
+		return err
+	}
+	if err := os.MkdirAll(filepath.Dir(c.Path), 0o700); err != nil {
 		return err
 	}
 	if err := os.Rename(from, c.Path); err != nil {

@@ -257,7 +257,9 @@ func (m *memoryFiles) add(content string) string {
 		f := os.NewFile(uintptr(fd), "restic")
 		m.open = append(m.open, f)
 		_, err = f.WriteString(content + "\n")
-		err = errors.Join(err, f.Chmod(0o600))
+		if err == nil {
+			err = f.Chmod(0o600)
+		}
 	}
 	m.err = errors.Join(m.err, err)
 	return fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), fd) // ssh closes inherited descriptors

@@ -133,7 +133,9 @@ func (j *job) openCopy() (replica.Copy, error) {
 	c := replica.Copy{Dir: j.copyDir()}
 	dirs, err := j.directories(&j.sb)
 	for _, d := range dirs {
-		c.Trees, err = append(c.Trees, d.Staged()), errors.Join(err, d.Prepare())
+		c.Trees = append(c.Trees, d.Staged())
+		prepareErr := d.Prepare()
+		err = errors.Join(err, prepareErr)
 	}
 	return c, err
 }

@@ -187,7 +187,12 @@ func (j *job) perform(ctx context.Context) (err error) {
 	}
 	if j.op.Phase == workflow.Swapping { // a refusal must come before the first change
 		for i, part := range j.ownParts() {
-			save := func(p *place) error { return cmp.Or(j.saveChanges(ctx, p), j.listHostFiles(i, part, p)) }
+			save := func(p *place) error {
+				if err := j.saveChanges(ctx, p); err != nil {
+					return err
+				}
+				return j.listHostFiles(i, part, p)
+			}
 			if err := j.eachPlace(part, save); err != nil {
 				return err
 			}
@@ -228,7 +233,8 @@ func (j *job) performPart(ctx context.Context, index int, part workflow.Part) (e
 		return j.eachPlace(part, func(p *place) error { return j.swap(ctx, p) })
 	case phase == workflow.Reverting:
 		err = j.eachPlace(part, func(p *place) error { return j.revert(ctx, p) })
-		return errors.Join(err, j.revertValues(ctx, index))
+		valuesErr := j.revertValues(ctx, index)
+		return errors.Join(err, valuesErr)
 	case phase == workflow.Measuring:
 		return j.measurePart(ctx, part)
 	case phase == workflow.Loading:
@@ -259,11 +265,17 @@ func (j *job) performPart(ctx context.Context, index int, part workflow.Part) (e
 func (j *job) clean(ctx context.Context, part workflow.Part) error {
 	switch kind := j.op.Kind; {
 	case kind == workflow.Backup:
-		return errors.Join(j.dropHeadStart(part), j.expire(ctx, part))
+		dropErr := j.dropHeadStart(part)
+		expireErr := j.expire(ctx, part)
+		return errors.Join(dropErr, expireErr)
 	case kind == workflow.Move:
-		return errors.Join(j.eachPlace(part, func(p *place) error { return j.finishMove(ctx, p) }), j.listOldData(ctx, part))
+		finishErr := j.eachPlace(part, func(p *place) error { return j.finishMove(ctx, p) })
+		listErr := j.listOldData(ctx, part)
+		return errors.Join(finishErr, listErr)
 	case kind == workflow.Restore:
-		return errors.Join(j.finishRestore(ctx, part), j.listOldData(ctx, part))
+		finishErr := j.finishRestore(ctx, part)
+		listErr := j.listOldData(ctx, part)
+		return errors.Join(finishErr, listErr)
 	case j.op.Rehearse:
 		return j.removeRehearsal(ctx, part)
 	case j.op.Extract != "":

@@ -159,7 +159,8 @@ func (j *job) takeSnapshot(
 		s.Suspect = cmp.Or(s.Suspect, checkDatabasesAtRest(ctx, places, began, part.Unstopped))
 	}
 	if errors.Is(err, restic.ErrIncomplete) && s.ID != "" { // it must not pass for a good one
-		err = errors.Join(err, repo.Forget(ctx, []string{s.ID}, false))
+		forgetErr := repo.Forget(ctx, []string{s.ID}, false)
+		err = errors.Join(err, forgetErr)
 	}
 	return workflow.Snapshot{ID: s.ID, Time: s.Time, Bytes: s.Bytes, Dump: dump, Suspect: s.Suspect, IsPending: isPending}, err
 }

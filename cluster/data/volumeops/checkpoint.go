@@ -228,13 +228,15 @@ func (k *keeper) commit(ctx context.Context, drafts []*draft) (err error) {
 			d.fail(k.store.Put(checkpointindex.Entry{Copy: d.Copy}))
 		}
 		if d.Skipped != "" {
-			err = errors.Join(err, k.store.Put(checkpointindex.Entry{Copy: d.Copy}))
+			putErr := k.store.Put(checkpointindex.Entry{Copy: d.Copy})
+			err = errors.Join(err, putErr)
 		}
 		if d.IsGap() {
 			events = append(events, d.skipEvent())
 		}
 	}
-	return errors.Join(err, k.publish(context.WithoutCancel(ctx), events...))
+	publishErr := k.publish(context.WithoutCancel(ctx), events...)
+	return errors.Join(err, publishErr)
 }
 
 // draftOf returns the draft of a target. A new one takes over from the volume's entry, or fails if that is unreadable.
@@ -440,7 +442,8 @@ func (k *keeper) finishPaused(ctx context.Context, drafts []*draft) {
 	}
 	passAll := func(ctx context.Context) (err error) {
 		for _, d := range drafts {
-			err = cmp.Or(err, d.pass(ctx, filetree.Pass{}))
+			passErr := d.pass(ctx, filetree.Pass{})
+			err = cmp.Or(err, passErr)
 		}
 		return err
 	}

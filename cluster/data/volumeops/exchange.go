@@ -47,7 +47,10 @@ func (want permissions) apply(dir string) error {
 	if now, isDir := readPermissions(dir); !isDir || now == want {
 		return nil
 	}
-	return errors.Join(os.Lchown(dir, int(want.UID), int(want.GID)), unix.Chmod(dir, want.Mode))
+	if err := os.Lchown(dir, int(want.UID), int(want.GID)); err != nil {
+		return err
+	}
+	return unix.Chmod(dir, want.Mode)
 }
 
 // undoExchange reverts an exchange from any point, including its own interruption.

@@ -1,7 +1,6 @@
 package volumeops
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -236,7 +235,10 @@ func (j *job) install(ctx context.Context, p *place) error {
 		return api.Conflictf("the destination already has this volume")
 	}
 	if p.view != "" { // it may be a mount point
-		if err := cmp.Or(j.checkVacant(ctx, p), p.store(gapsName, []string{})); err != nil {
+		if err := j.checkVacant(ctx, p); err != nil {
+			return err
+		}
+		if err := p.store(gapsName, []string{}); err != nil {
 			return err
 		}
 	}

@@ -51,7 +51,8 @@ func watchOtherWrites(dirs []string, taskCgroups string, found func(path string)
 	for _, dir := range dirs {
 		for _, mask := range []uint64{unix.FAN_CLOSE_WRITE | unix.FAN_CREATE | unix.FAN_DELETE, unix.FAN_RENAME} {
 			const flags = unix.FAN_MARK_ADD | unix.FAN_MARK_FILESYSTEM
-			err = errors.Join(err, unix.FanotifyMark(fd, flags, mask|unix.FAN_ONDIR, unix.AT_FDCWD, dir))
+			markErr := unix.FanotifyMark(fd, flags, mask|unix.FAN_ONDIR, unix.AT_FDCWD, dir)
+			err = errors.Join(err, markErr)
 		}
 		var fs unix.Statfs_t
 		err = errors.Join(err, unix.Statfs(dir, &fs))

@@ -54,7 +54,10 @@ func (p *place) staysInPlace(gaps []string) bool { return p.isForeign || len(gap
 // only later changes are read during the stop.
 func (j *job) planPatch(ctx context.Context, p *place, source string, gaps []string) error {
 	plan := patchPlan{Copy: source}
-	if err := cmp.Or(p.store(gapsName, gaps), p.store(planName, plan)); err != nil {
+	if err := p.store(gapsName, gaps); err != nil {
+		return err
+	}
+	if err := p.store(planName, plan); err != nil {
 		return err
 	}
 	return j.withPatch(p, func(patch *treepatch.Patch, _ patchPlan) error {
@@ -70,7 +73,13 @@ func (j *job) planPatch(ctx context.Context, p *place, source string, gaps []str
 		if growth := plan.Known.SourceBytes - plan.Known.LiveBytes; growth > 0 && source != "" {
 			err = cmp.Or(err, checkSpace(nearestExisting(p.outside(p.path)), growth))
 		}
-		return cmp.Or(err, os.Remove(p.file(planName)), p.store(planName, plan))
+		if err != nil {
+			return err
+		}
+		if err := os.Remove(p.file(planName)); err != nil {
+			return err
+		}
+		return p.store(planName, plan)
 	})
 }
 
@@ -122,7 +131,13 @@ func (j *job) saveChanges(ctx context.Context, p *place) error {
 		if err == nil && j.op.Undoes != "" {
 			err = patch.CheckClosed(diff.Paths)
 		}
-		if err = cmp.Or(err, os.RemoveAll(p.file(changesName)), os.RemoveAll(p.file(savedName))); err != nil {
+		if err != nil {
+			return err
+		}
+		if err := os.RemoveAll(p.file(changesName)); err != nil {
+			return err
+		}
+		if err := os.RemoveAll(p.file(savedName)); err != nil {
 			return err
 		}
 		err = withReserve(ctx, p.outside(p.work), func(ctx context.Context) error {
@@ -148,7 +163,10 @@ func (j *job) swap(ctx context.Context, p *place) error {
 	}
 	return j.withPatch(p, func(patch *treepatch.Patch, _ patchPlan) error {
 		var journal patchJournal
-		if err := cmp.Or(rename(p.file(changesName), p.file(patchingName)), p.load(patchingName, &journal)); err != nil {
+		if err := rename(p.file(changesName), p.file(patchingName)); err != nil {
+			return err
+		}
+		if err := p.load(patchingName, &journal); err != nil {
 			return err
 		}
 		if _, err := filetree.Flush(p.work); err != nil { // FUSE may ignore the sync of a directory

@@ -148,7 +148,10 @@ func (p *place) createParent() error {
 	}
 	defer root.Close()
 	rel, err := filepath.Rel(p.base, p.path) // a host path may be the base itself
-	return errors.Join(err, root.MkdirAll(filepath.Dir(rel), 0o755))
+	if err != nil {
+		return err
+	}
+	return root.MkdirAll(filepath.Dir(rel), 0o755)
 }
 
 // useWork creates the first of some work directories whose disk has room, unless the place already has one.
@@ -264,7 +267,8 @@ func (p *place) dropStaged() error {
 		names = append(names, gapsName, fileListName)
 	}
 	for _, name := range names {
-		err = errors.Join(err, os.RemoveAll(p.file(name)))
+		removeErr := os.RemoveAll(p.file(name))
+		err = errors.Join(err, removeErr)
 	}
 	p.removeEmptyWork()
 	return err

@@ -100,7 +100,10 @@ func (j *job) stage(ctx context.Context, index int, part workflow.Part) (workflo
 	var replaced int64
 	err = j.eachPlace(part, func(p *place) error {
 		if slices.Contains(kept, p.vol.Name) {
-			return cmp.Or(p.prepare(), p.store(gapsName, []string{"."}))
+			if err := p.prepare(); err != nil {
+				return err
+			}
+			return p.store(gapsName, []string{"."})
 		}
 		staged.ReplacesNothing = staged.ReplacesNothing && !exists(p.path)
 		if staged.Dump {
@@ -209,8 +212,19 @@ func stageEmpty(p *place) error {
 	if st.Mode&syscall.S_IFMT != syscall.S_IFDIR {
 		return fmt.Errorf("%s is not a directory; list its mount under backup.exclude", p.path)
 	}
-	return errors.Join(os.Mkdir(dir, 0o700), os.Chown(dir, int(st.Uid), int(st.Gid)),
-		syscall.Chmod(dir, st.Mode&0o7777), durable.Sync(dir), durable.Sync(p.work))
+	if err := os.Mkdir(dir, 0o700); err != nil {
+		return err
+	}
+	if err := os.Chown(dir, int(st.Uid), int(st.Gid)); err != nil {
+		return err
+	}
+	if err := syscall.Chmod(dir, st.Mode&0o7777); err != nil {
+		return err
+	}
+	if err := durable.Sync(dir); err != nil {
+		return err
+	}
+	return durable.Sync(p.work)
 }
 
 // stageDump downloads a dump into a new file.

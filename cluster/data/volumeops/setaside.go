@@ -152,9 +152,18 @@ func (k *keeper) KeepLayer(ctx context.Context, task state.Task, container, dir 
 func (k *keeper) copyLayer(ctx context.Context, dir string, c state.Copy) error {
 	home := filepath.Dir(c.Path)
 	mirror := filetree.Mirror{Skip: isDisposable}
-	err := cmp.Or(k.store.Put(checkpointindex.Entry{Copy: c, IsPartial: true}), os.MkdirAll(home, 0o700), checkSpace(home, c.Bytes))
+	err := k.store.Put(checkpointindex.Entry{Copy: c, IsPartial: true})
 	if err == nil {
-		err = cmp.Or(mirror.Update(ctx, dir, c.Path, filetree.Pass{}), mirror.Sync(c.Path))
+		err = os.MkdirAll(home, 0o700)
+	}
+	if err == nil {
+		err = checkSpace(home, c.Bytes)
+	}
+	if err == nil {
+		err = mirror.Update(ctx, dir, c.Path, filetree.Pass{})
+	}
+	if err == nil {
+		err = mirror.Sync(c.Path)
 	}
 	if err != nil {
 		return err
@@ -207,7 +216,9 @@ func (k *keeper) returnFiles(ctx context.Context, task state.Task, pid func(cont
 			e.Problem = fmt.Sprintf("%.300s", err)
 		}
 		e.Returned = task.Restart
-		if err := cmp.Or(k.store.Put(e), k.publish(ctx)); err != nil {
+		putErr := k.store.Put(e)
+		publishErr := k.publish(ctx)
+		if err := cmp.Or(putErr, publishErr); err != nil {
 			k.Logger.Warn("failed to record the return of a container's files", "task", task.ID, "err", err)
 		}
 	}
@@ -217,7 +228,10 @@ func (k *keeper) returnFiles(ctx context.Context, task state.Task, pid func(cont
 func (k *keeper) overlayFiles(ctx context.Context, c state.Copy, container string) error {
 	replaced := k.newCopy(state.CopyContainer, c.Volume)
 	replaced.Path = checkpointindex.PathIn(k.cfg.DataRoot, &replaced)
-	if err := cmp.Or(k.store.Put(checkpointindex.Entry{Copy: replaced}), os.MkdirAll(replaced.Path, 0o755)); err != nil {
+	if err := k.store.Put(checkpointindex.Entry{Copy: replaced}); err != nil {
+		return err
+	}
+	if err := os.MkdirAll(replaced.Path, 0o755); err != nil {
 		return err
 	}
 	var roots []*os.Root
@@ -232,19 +246,22 @@ func (k *keeper) overlayFiles(ctx context.Context, c state.Copy, container strin
 	kept, live, aside := roots[0], roots[1], roots[2]
 
 	var names, displaced []string
-	err := writtenFiles(ctx, c.Path, func(f walkedFile) (err error) {
+	err := writtenFiles(ctx, c.Path, func(f walkedFile) error {
 		names = append(names, f.rel)
 		for _, suffix := range append([]string{""}, journalSuffixes...) {
 			if info, statErr := live.Lstat(f.rel + suffix); statErr == nil && info.Mode().IsRegular() {
 				displaced = append(displaced, f.rel+suffix)
 				replaced.Bytes += info.Size()
-				err = cmp.Or(err, copyWithParents(live, aside, f.rel+suffix))
+				if err := copyWithParents(live, aside, f.rel+suffix); err != nil {
+					return err
+				}
 			}
 		}
-		return err
+		return nil
 	})
 	if err = cmp.Or(err, durable.SyncTree(aside, ".")); err != nil || replaced.Bytes == 0 {
-		err = errors.Join(err, k.store.Remove(&replaced))
+		removeErr := k.store.Remove(&replaced)
+		err = errors.Join(err, removeErr)
 	} else {
 		err = k.store.Put(checkpointindex.Entry{Copy: replaced})
 	}
@@ -255,7 +272,8 @@ func (k *keeper) overlayFiles(ctx context.Context, c state.Copy, container strin
 		_ = live.Remove(name) // a mounted file is overwritten instead
 	}
 	for _, name := range names {
-		err = cmp.Or(err, copyWithParents(kept, live, name))
+		copyErr := copyWithParents(kept, live, name)
+		err = cmp.Or(err, copyErr)
 	}
 	return cmp.Or(err, durable.SyncAll(live, names))
 }
@@ -284,7 +302,10 @@ func copyWithParents(from, to *os.Root, name string) error {
 		return err
 	}
 	owner := info.Sys().(*syscall.Stat_t)
-	return errors.Join(to.Lchown(name, int(owner.Uid), int(owner.Gid)), to.Chmod(name, info.Mode().Perm()))
+	if err := to.Lchown(name, int(owner.Uid), int(owner.Gid)); err != nil {
+		return err
+	}
+	return to.Chmod(name, info.Mode().Perm())
 }
 
 func writeRegular(root *os.Root, name string, content io.Reader) error {

@@ -146,7 +146,10 @@ func (j *job) saveDuringStop(
 		return false, fmt.Errorf("%w; a copy on the node failed too: %w", err, failure)
 	}
 	marker := j.needsCopyMarker()
-	return true, errors.Join(os.MkdirAll(filepath.Dir(marker), 0o700), os.WriteFile(marker, nil, 0o600))
+	if err := os.MkdirAll(filepath.Dir(marker), 0o700); err != nil {
+		return true, err
+	}
+	return true, os.WriteFile(marker, nil, 0o600)
 }
 
 // uploadCopy takes a pending snapshot, with the paths that the data has outside the copy.

@@ -47,7 +47,8 @@ func (r recorder) record(ctx context.Context) (took time.Duration, err error) {
 	if !control.TablesChanged(r.View(), index, "volumes") { // otherwise it may have waited for the log
 		took = time.Since(began)
 	}
-	return took, errors.Join(err, control.ProposeAll(ctx, r, "node/"+r.ID, r.changes(all, err == nil)))
+	proposeErr := control.ProposeAll(ctx, r, "node/"+r.ID, r.changes(all, err == nil))
+	return took, errors.Join(err, proposeErr)
 }
 
 // changes returns what makes the records equal to all. If that list is incomplete, no record is deleted.

@@ -92,7 +92,8 @@ func (p *Pipeline) RetainPendingFiles(ctx context.Context) error {
 		if len(waiting) == 0 {
 			continue
 		}
-		errs = append(errs, p.storeBlobs(loaded), p.cfg.Files.Replicate(ctx, waiting))
+		errs = append(errs, p.storeBlobs(loaded))
+		errs = append(errs, p.cfg.Files.Replicate(ctx, waiting))
 	}
 	return errors.Join(errs...)
 }

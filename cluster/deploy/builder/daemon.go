@@ -45,7 +45,9 @@ func (j *job) createSandbox(ctx context.Context) (box sandbox, remove func(), er
 	id, nets := "_build-"+rand.Text()[:8], j.cfg.Network
 	remove = func() {
 		ctx := context.WithoutCancel(ctx)
-		if err := errors.Join(nets.Detach(ctx, id), nets.RemoveNetwork(ctx, id)); err != nil {
+		detachErr := nets.Detach(ctx, id)
+		removeErr := nets.RemoveNetwork(ctx, id)
+		if err := errors.Join(detachErr, removeErr); err != nil {
 			j.Logger.Warn("failed to remove the network of a build", "err", err)
 		}
 	}

@@ -245,7 +245,10 @@ func (j *job) writeInputs(ctx context.Context, b *manifest.Build, dir string) ([
 	files := []manifest.ListingEntry{{Path: "dockerfile/Dockerfile", Digest: b.Dockerfile}}
 	for id, digest := range listings {
 		entries, err := j.Blobs.ReadListing(digest)
-		if err := errors.Join(err, os.Mkdir(filepath.Join(dir, id), 0o755)); err != nil {
+		if err != nil {
+			return nil, err
+		}
+		if err := os.Mkdir(filepath.Join(dir, id), 0o755); err != nil {
 			return nil, err
 		}
 		for _, e := range entries {
@@ -297,7 +300,10 @@ func (j *job) writeEntry(ctx context.Context, root *os.Root, e manifest.ListingE
 		mode = 0o755
 	}
 	_, err = io.Copy(out, in)
-	return errors.Join(err, out.Chmod(mode), out.Close())
+	if err == nil {
+		err = out.Chmod(mode)
+	}
+	return errors.Join(err, out.Close())
 }
 
 // awaitBlobs waits for replication, which brings the files of every spec to every server.

@@ -124,10 +124,8 @@ func (c *Commands) syncOnce(ctx context.Context, name string, r feature.Request)
 	}
 	if err != nil {
 		cause := err
-		return rev, errors.Join(api.Invalidf("source %s: %v", name, cause),
-			r.Leader.Do(ctx, func() error {
-				return c.Pipeline(r.Leader).RecordError(ctx, name, cause)
-			}))
+		recordErr := r.Leader.Do(ctx, func() error { return c.Pipeline(r.Leader).RecordError(ctx, name, cause) })
+		return rev, errors.Join(api.Invalidf("source %s: %v", name, cause), recordErr)
 	}
 	if rev != e.Value.Seen { // the watcher must see this commit in case the branch moves back
 		c.Sources.Trigger(name)

@@ -63,7 +63,8 @@ func (r *reviewer) publish(ctx context.Context, p *pull, commit, outcome string)
 		}
 		p.Status = hash
 	}
-	return cmp.Or(commentErr, r.save(ctx, p))
+	saveErr := r.save(ctx, p)
+	return cmp.Or(commentErr, saveErr)
 }
 
 // publishComment replaces this source's sections in the cluster's comment.

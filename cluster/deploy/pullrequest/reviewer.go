@@ -109,7 +109,8 @@ func (r *reviewer) run(ctx context.Context) {
 		err := r.expirePreviews(ctx)
 		isReady := (src.Value.Seen.Commit != "" || r.followsTags) && r.repos.IsReady(r.source)
 		if isReady {
-			err = cmp.Or(err, r.poll(ctx, v, isWoken))
+			pollErr := r.poll(ctx, v, isWoken)
+			err = cmp.Or(err, pollErr)
 			r.recordError(ctx, err)
 		}
 		isWoken = r.wait(ctx, v, isReady && err == nil)
@@ -350,6 +351,8 @@ func (r *reviewer) trimMerged(ctx context.Context) error {
 	oldest := slices.MinFunc(merged, func(a, b record) int { return a.MergedAt.Compare(b.MergedAt) })
 	status, _ := statuses.Get(r.leader.View(), r.source)
 	status.Value.Since = oldest.MergedAt.Add(time.Second) // or it would be reported again
-	return cmp.Or(r.propose(ctx, statuses.Set(r.source, status.Value)),
-		r.forgetPull(ctx, api.PreviewSource(r.source, oldest.Number)))
+	if err := r.propose(ctx, statuses.Set(r.source, status.Value)); err != nil {
+		return err
+	}
+	return r.forgetPull(ctx, api.PreviewSource(r.source, oldest.Number))
 }

@@ -146,7 +146,8 @@ func closeProposal(ctx context.Context, client forge.Client, p forge.PullRequest
 	}
 	err := client.PutComment(ctx, p.Number, 0, why)
 	if deleter, ok := client.(forge.BranchDeleter); ok && strings.HasPrefix(p.Branch, branchPrefix) {
-		err = errors.Join(err, deleter.DeleteBranch(ctx, p.Branch))
+		deleteErr := deleter.DeleteBranch(ctx, p.Branch)
+		err = errors.Join(err, deleteErr)
 	}
 	return err
 }

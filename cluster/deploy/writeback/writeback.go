@@ -203,7 +203,8 @@ func (c *controller) pass(ctx context.Context, v *state.View) (hasRules bool, er
 		}
 		for name, advance := range steps {
 			active[source+"/"+name] = true
-			err = cmp.Or(err, c.advance(ctx, source+"/"+name, advance))
+			advanceErr := c.advance(ctx, source+"/"+name, advance)
+			err = cmp.Or(err, advanceErr)
 		}
 	}
 	for key, e := range v.Records.Below(c.records.Key("")) {
@@ -213,10 +214,12 @@ func (c *controller) pass(ctx context.Context, v *state.View) (hasRules bool, er
 		isOrphaned := current[source] && !active[name]
 		if stored, _ := c.records.Get(v, name); isOrphaned && stored.Value.proposesForRemovedStack(v) {
 			c.loadJob(name)
-			err = cmp.Or(err, c.advance(ctx, name, func(ctx context.Context, j *job) { c.abandon(ctx, j, source) }))
+			abandonErr := c.advance(ctx, name, func(ctx context.Context, j *job) { c.abandon(ctx, j, source) })
+			err = cmp.Or(err, abandonErr)
 		} else if isOrphaned || !v.Sources.Has(source) {
 			delete(c.jobs, name)
-			err = cmp.Or(err, c.propose(ctx, c.records.Delete(name, e.Version)))
+			deleteErr := c.propose(ctx, c.records.Delete(name, e.Version))
+			err = cmp.Or(err, deleteErr)
 		}
 	}
 	return hasRules, err

@@ -83,11 +83,13 @@ func WriteMetadata(path string, m Metadata) error {
 	old, err := readXattrs(path)
 	for name := range old {
 		if _, keep := m.Xattrs[name]; !keep {
-			err = errors.Join(err, unix.Lremovexattr(path, name))
+			removeErr := unix.Lremovexattr(path, name)
+			err = errors.Join(err, removeErr)
 		}
 	}
 	for name, value := range m.Xattrs {
-		err = errors.Join(err, unix.Lsetxattr(path, name, []byte(value), 0))
+		setErr := unix.Lsetxattr(path, name, []byte(value), 0)
+		err = errors.Join(err, setErr)
 	}
 	if err != nil {
 		return fmt.Errorf("set extended attributes: %w", err)

@@ -106,8 +106,8 @@ func (p mirroring) copyEntry(ctx context.Context, src, name string) error {
 			p.markChanged(path.Dir(name))
 			err = os.RemoveAll(dst)
 		}
-		if first != "" {
-			return cmp.Or(err, os.Link(filepath.Join(p.root, first), dst))
+		if err == nil && first != "" {
+			return os.Link(filepath.Join(p.root, first), dst)
 		}
 		if err == nil {
 			err = p.copyContent(ctx, src, name, &st)
@@ -200,7 +200,8 @@ func keepOnly(dir string, names []string) error {
 	present, err := f.Readdirnames(-1)
 	for _, name := range present {
 		if _, isKept := slices.BinarySearch(names, name); !isKept {
-			err = cmp.Or(err, os.RemoveAll(filepath.Join(dir, name)))
+			removeErr := os.RemoveAll(filepath.Join(dir, name))
+			err = cmp.Or(err, removeErr)
 		}
 	}
 	return err

@@ -32,7 +32,8 @@ func (p *Patch) Apply(ctx context.Context, paths []string) error {
 			return err
 		}
 		if c.have != 0 && c.have != c.want {
-			failure = cmp.Or(failure, p.remove(c))
+			removeErr := p.remove(c)
+			failure = cmp.Or(failure, removeErr)
 		}
 	}
 	failed := map[string]bool{}
@@ -93,7 +94,9 @@ func (p *Patch) listChanges(ctx context.Context, paths []string) (changes []chan
 		}
 		children, err := p.children(name, e)
 		for _, child := range children {
-			err = cmp.Or(err, visit(child))
+			if err := visit(child); err != nil {
+				return err
+			}
 		}
 		return err
 	}

@@ -46,7 +46,10 @@ func (p *Patch) Save(ctx context.Context, differing []string, to string) error {
 				break
 			}
 		}
-		return cmp.Or(err, copyMetadata(have, saved))
+		if err != nil {
+			return err
+		}
+		return copyMetadata(have, saved)
 	}
 	return visit(".")
 }

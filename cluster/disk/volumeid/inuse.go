@@ -56,7 +56,8 @@ func (d Dir) ReleaseAll() error {
 	files, err := fs.Glob(os.DirFS(string(d)), "*/"+volume.IdentityDir+"/*")
 	for _, file := range files {
 		if !strings.HasSuffix(file, unfinishedSuffix) {
-			err = errors.Join(err, release(filepath.Join(string(d), file)))
+			releaseErr := release(filepath.Join(string(d), file))
+			err = errors.Join(err, releaseErr)
 		}
 	}
 	return err

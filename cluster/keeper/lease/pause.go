@@ -57,7 +57,9 @@ func (f freezer) isFrozen() bool {
 func (t table) endPauses(root string, by time.Duration) (ended []string, err error) {
 	for group, until := range t.Paused {
 		if until <= by {
-			ended, err = append(ended, group), errors.Join(err, freezerOf(root, group).thaw())
+			ended = append(ended, group)
+			thawErr := freezerOf(root, group).thaw()
+			err = errors.Join(err, thawErr)
 		}
 	}
 	return ended, err
@@ -79,7 +81,8 @@ func (b *Book) Pause(
 	defer cancel()
 	resume := sync.OnceValue(func() (err error) {
 		for _, z := range freezers {
-			err = errors.Join(err, z.thaw())
+			thawErr := z.thaw()
+			err = errors.Join(err, thawErr)
 		}
 		return err
 	})

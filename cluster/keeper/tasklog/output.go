@@ -141,7 +141,8 @@ func Sweep(at string) error {
 	left, err := filepath.Glob(filepath.Join(at, hidden+"*"))
 	for _, dir := range left {
 		if info, gone := os.Stat(dir); gone == nil && time.Since(info.ModTime()) > keeperTime {
-			err = errors.Join(err, os.RemoveAll(dir))
+			removeErr := os.RemoveAll(dir)
+			err = errors.Join(err, removeErr)
 		}
 	}
 	return err

@@ -34,7 +34,8 @@ func MarkStop(dir string) error {
 	old, _ := filepath.Glob(filepath.Join(dir, "*.stop")) // an odd name of dir only leaves empty files
 	for _, name := range old {
 		if name < stopFile(dir, newest-1) {
-			err = errors.Join(err, os.Remove(name))
+			removeErr := os.Remove(name)
+			err = errors.Join(err, removeErr)
 		}
 	}
 	f, createErr := os.OpenFile(stopFile(dir, newest), os.O_CREATE|os.O_EXCL|os.O_WRONLY, fileMode)
@@ -44,7 +45,9 @@ func MarkStop(dir string) error {
 		return createErr
 	}
 	now := time.Now() // the kernel's clock for files is too coarse
-	return errors.Join(err, f.Close(), os.Chtimes(f.Name(), now, now))
+	closeErr := f.Close()
+	timeErr := os.Chtimes(f.Name(), now, now)
+	return errors.Join(err, closeErr, timeErr)
 }
 
 // BeforeFailure limits a query to the attempt that shows why a container has failed, up to its stop. That is the previous

@@ -1,7 +1,6 @@
 package membership
 
 import (
-	"cmp"
 	"context"
 	"net"
 	"reflect"
@@ -89,7 +88,10 @@ func (m *Manager) RecordUpdate(v *state.View) state.Item {
 			record.Port, record.Gossip, record.Addr, record.Certificate = "", "", "", nil // the port is closed
 		}
 	}
-	fault, cause := cmp.Or(m.cfg.Store.Halted(), m.cfg.Store.Fault()), state.CauseStorage
+	fault, cause := m.cfg.Store.Halted(), state.CauseStorage
+	if fault == nil {
+		fault = m.cfg.Store.Fault()
+	}
 	if fault == nil {
 		fault, cause = m.cfg.RuntimeFault(), state.CauseRuntime
 	}

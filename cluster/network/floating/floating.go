@@ -226,7 +226,9 @@ func removeExcept(addr netip.Addr, keptLink int) error {
 
 // Release removes an address and the rules of its handover.
 func (m *Machine) Release(addr netip.Addr) error {
-	if err := errors.Join(removeExcept(addr, 0), m.EndHandover(addr)); err != nil {
+	removeErr := removeExcept(addr, 0)
+	handoverErr := m.EndHandover(addr)
+	if err := errors.Join(removeErr, handoverErr); err != nil {
 		return err
 	}
 	return m.setClaim(addr, Claim{})
@@ -236,7 +238,8 @@ func (m *Machine) Release(addr netip.Addr) error {
 func (m *Machine) ReleaseAll() error {
 	claims, err := m.Claims()
 	for addr := range claims {
-		err = errors.Join(err, m.Release(addr))
+		releaseErr := m.Release(addr)
+		err = errors.Join(err, releaseErr)
 	}
 	return err
 }

@@ -3,7 +3,6 @@ package floating
 import (
 	"encoding/binary"
 	"encoding/hex"
-	"errors"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -81,7 +80,10 @@ func (m *Machine) EndHandover(addr netip.Addr) error {
 			conn.DelTable(table)
 		}
 	}
-	if err = errors.Join(err, conn.Flush()); err != nil {
+	if err == nil {
+		err = conn.Flush()
+	}
+	if err != nil {
 		return fmt.Errorf("remove the handover rules of %s: %w", addr, err)
 	}
 	return nil

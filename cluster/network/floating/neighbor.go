@@ -153,7 +153,10 @@ func (s *socket) send(to net.HardwareAddr, packet []byte) error {
 
 func (s *socket) awaitClaim(addr netip.Addr, deadline time.Time) (sender net.HardwareAddr, err error) {
 	raw, err := s.file.SyscallConn()
-	if err = errors.Join(err, s.file.SetReadDeadline(deadline)); err != nil {
+	if err != nil {
+		return nil, err
+	}
+	if err := s.file.SetReadDeadline(deadline); err != nil {
 		return nil, err
 	}
 	var receiveErr error

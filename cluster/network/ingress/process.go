@@ -62,8 +62,19 @@ func dropPrivileges() error {
 	if os.Geteuid() != 0 {
 		return nil
 	}
-	return errors.Join(syscall.Chroot("."), os.Chown(".", nobody, nobody),
-		syscall.Setgroups(nil), syscall.Setgid(nobody), syscall.Setuid(nobody))
+	if err := syscall.Chroot("."); err != nil {
+		return err
+	}
+	if err := os.Chown(".", nobody, nobody); err != nil {
+		return err
+	}
+	if err := syscall.Setgroups(nil); err != nil {
+		return err
+	}
+	if err := syscall.Setgid(nobody); err != nil {
+		return err
+	}
+	return syscall.Setuid(nobody)
 }
 
 func (p *process) answer(control *net.UnixListener) error {

@@ -162,7 +162,13 @@ func (s *Supervisor) logPath() string { return filepath.Join(s.LogDir, "proxy.lo
 func (s *Supervisor) start(number int) error {
 	root := filepath.Join(s.LogDir, "access")
 	program, err := filepath.Abs(s.Program)
-	if err = errors.Join(err, os.MkdirAll(s.RunDir, 0o700), os.MkdirAll(root, 0o700)); err != nil {
+	if err != nil {
+		return err
+	}
+	if err := os.MkdirAll(s.RunDir, 0o700); err != nil {
+		return err
+	}
+	if err := os.MkdirAll(root, 0o700); err != nil {
 		return err
 	}
 	output, err := os.OpenFile(s.logPath(), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)

@@ -221,8 +221,11 @@ func (s *stream) saveState() {
 	}
 	var err error
 	if !s.hasState {
-		err = errors.Join(os.MkdirAll(s.dir, 0o750), renameio.WriteFile(filepath.Join(s.dir, sourceFile),
-			manifest.Canonical(s.source), 0o600, renameio.WithTempDir(s.dir)))
+		err = os.MkdirAll(s.dir, 0o750)
+		if err == nil {
+			err = renameio.WriteFile(filepath.Join(s.dir, sourceFile),
+				manifest.Canonical(s.source), 0o600, renameio.WithTempDir(s.dir))
+		}
 	}
 	if err == nil {
 		err = tasklog.SaveCursor(s.dir, s.delivered)
@@ -235,7 +238,11 @@ func (s *stream) saveState() {
 }
 
 func (s *stream) removeState() {
-	if err := errors.Join(tasklog.RemoveCursor(s.dir), os.RemoveAll(filepath.Join(s.dir, sourceFile))); err != nil {
+	err := tasklog.RemoveCursor(s.dir)
+	if err == nil {
+		err = os.RemoveAll(filepath.Join(s.dir, sourceFile))
+	}
+	if err != nil {
 		s.log.Warn("failed to remove the log shipping position", "err", err)
 	}
 }

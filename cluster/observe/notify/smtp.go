@@ -24,7 +24,10 @@ var defaultMailPorts = map[string]string{"smtp": "587", "smtps": "465", "smtp+pl
 // sendMail delivers a message over SMTP. The connection is closed when ctx ends.
 func sendMail(ctx context.Context, u *url.URL, config *tls.Config, to api.NotifySpec, m message) error {
 	msg := mail.NewMsg()
-	if err := errors.Join(msg.From(to.From), msg.To(to.To...)); err != nil {
+	if err := msg.From(to.From); err != nil {
+		return err
+	}
+	if err := msg.To(to.To...); err != nil {
 		return err
 	}
 	msg.Subject(m.subject())

@@ -73,17 +73,23 @@ const commandFile = "command.json"
 // Create creates a console in a new directory.
 func Create(dir string, cmd Command) (*Console, error) {
 	c := &Console{Command: cmd, dir: dir}
-	if err := errors.Join(os.MkdirAll(filepath.Dir(dir), 0o700), os.Mkdir(dir, 0o700)); err != nil {
+	if err := os.MkdirAll(filepath.Dir(dir), 0o700); err != nil {
+		return nil, err
+	}
+	if err := os.Mkdir(dir, 0o700); err != nil {
 		return nil, err
 	}
 	text, err := json.Marshal(cmd)
 	pipes := c.Pipes()
 	for _, path := range []string{pipes.Stdin, pipes.Stdout, pipes.Stderr} {
-		if path != "" {
-			err = errors.Join(err, unix.Mkfifo(path, 0o600))
+		if err == nil && path != "" {
+			err = unix.Mkfifo(path, 0o600)
 		}
 	}
-	if err := errors.Join(err, os.WriteFile(filepath.Join(dir, commandFile), text, 0o600)); err != nil {
+	if err == nil {
+		err = os.WriteFile(filepath.Join(dir, commandFile), text, 0o600)
+	}
+	if err != nil {
 		c.Remove()
 		return nil, err
 	}

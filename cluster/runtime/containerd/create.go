@@ -43,14 +43,20 @@ func (r *Runtime) Create(ctx context.Context, spec runtime.ContainerSpec) error 
 	unmount, err := r.mountVolumes(ctx, &spec)
 	defer unmount()
 	if err == nil {
-		err = errors.Join(checkSharedSources(spec.Mounts), r.host.relabel(&spec))
+		err = checkSharedSources(spec.Mounts)
+	}
+	if err == nil {
+		err = r.host.relabel(&spec)
 	}
 	if err != nil {
 		return fmt.Errorf("create container %s: %w", spec.ID, err)
 	}
 	oci, err := buildSpec(&spec, &img.config, users, r.host)
 	if err == nil {
-		err = errors.Join(r.joinNamespaces(ctx, &spec, oci), injectCDI(oci, r.o.CDIDirs, spec.Spec.CDIDevices))
+		err = r.joinNamespaces(ctx, &spec, oci)
+	}
+	if err == nil {
+		err = injectCDI(oci, r.o.CDIDirs, spec.Spec.CDIDevices)
 	}
 	if err != nil {
 		return fmt.Errorf("create container %s: %w", spec.ID, err)

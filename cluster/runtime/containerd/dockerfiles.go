@@ -2,7 +2,6 @@ package containerd
 
 import (
 	"context"
-	"errors"
 	"io/fs"
 	"os"
 
@@ -36,13 +35,22 @@ func writeDockerFiles(dir string, etc fs.FileInfo) error {
 		return err
 	}
 	defer root.Close()
-	if err := errors.Join(root.RemoveAll(".dockerenv"), root.WriteFile(".dockerenv", nil, 0o755)); err != nil {
+	if err := root.RemoveAll(".dockerenv"); err != nil {
+		return err
+	}
+	if err := root.WriteFile(".dockerenv", nil, 0o755); err != nil {
 		return err
 	}
 	if etc != nil && !etc.IsDir() {
 		return nil // a directory would hide the image's symbolic link
 	}
-	err = errors.Join(root.MkdirAll("etc", 0o755), root.RemoveAll("etc/mtab"), root.Symlink("/proc/mounts", "etc/mtab"))
+	err = root.MkdirAll("etc", 0o755)
+	if err == nil {
+		err = root.RemoveAll("etc/mtab")
+	}
+	if err == nil {
+		err = root.Symlink("/proc/mounts", "etc/mtab")
+	}
 	switch {
 	case err != nil:
 		return err

@@ -82,10 +82,16 @@ func (r *Runtime) ExportLayout(ctx context.Context, ref, dgst, platform, dir str
 	}
 	own := ocispec.Descriptor{MediaType: m.MediaType, Digest: digest.FromBytes(encoded), Size: int64(len(encoded))}
 	index, err := json.Marshal(ocispec.Index{Versioned: m.Versioned, Manifests: []ocispec.Descriptor{own}})
-	return errors.Join(err,
-		os.WriteFile(layoutPath(dir, own.Digest), encoded, 0o600),
-		os.WriteFile(filepath.Join(dir, ocispec.ImageIndexFile), index, 0o600),
-		os.WriteFile(filepath.Join(dir, ocispec.ImageLayoutFile), []byte(`{"imageLayoutVersion":"1.0.0"}`), 0o600))
+	if err != nil {
+		return err
+	}
+	if err := os.WriteFile(layoutPath(dir, own.Digest), encoded, 0o600); err != nil {
+		return err
+	}
+	if err := os.WriteFile(filepath.Join(dir, ocispec.ImageIndexFile), index, 0o600); err != nil {
+		return err
+	}
+	return os.WriteFile(filepath.Join(dir, ocispec.ImageLayoutFile), []byte(`{"imageLayoutVersion":"1.0.0"}`), 0o600)
 }
 
 func layoutPath(dir string, d digest.Digest) string {

@@ -107,7 +107,8 @@ func (r *Runtime) removeKeptLayers(ctx context.Context) error {
 		return wrap(err, "list snapshots")
 	}
 	for _, layer := range layers {
-		err = errors.Join(err, r.RemoveLayer(ctx, layer))
+		removeErr := r.RemoveLayer(ctx, layer)
+		err = errors.Join(err, removeErr)
 	}
 	return err
 }

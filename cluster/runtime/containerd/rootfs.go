@@ -92,7 +92,9 @@ func (r *Runtime) mountVolumes(ctx context.Context, spec *runtime.ContainerSpec)
 			dirs = append(dirs, dir)
 		case <-ctx.Done(): // an unresponsive file server blocks mount(2), which cannot be canceled
 			go func() {
-				if err := errors.Join(<-mounted, unmount(dir)); err != nil {
+				mountErr := <-mounted
+				unmountErr := unmount(dir)
+				if err := errors.Join(mountErr, unmountErr); err != nil {
 					r.o.Logger.Debug("canceled mount failed", "container", spec.ID, "err", mountError(err, m.From.Type))
 				}
 			}()

@@ -81,7 +81,8 @@ func (u *unpacker) extract(ctx context.Context, layer ocispec.Descriptor, mounts
 	u.runtime.o.Logger.Debug("leaving a layer to containerd", "layer", layer.Digest, "reason", err)
 	entries, err := os.ReadDir(dir)
 	for _, e := range entries {
-		err = errors.Join(err, os.RemoveAll(filepath.Join(dir, e.Name())))
+		removeErr := os.RemoveAll(filepath.Join(dir, e.Name()))
+		err = errors.Join(err, removeErr)
 	}
 	if err != nil {
 		return ocispec.Descriptor{}, err

@@ -103,7 +103,8 @@ func (k *keeper) step(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	errs := []error{k.upgradeLeases(ctx, k.leader), k.tendToken(ctx, d.Value, p)}
+	errs := []error{k.upgradeLeases(ctx, k.leader)}
+	errs = append(errs, k.tendToken(ctx, d.Value, p))
 	for key, e := range leases.All(k.leader.View()) {
 		if e.Value.Store == k.store && k.due[key].IsZero() {
 			hasFailed, err := k.tendLease(ctx, k.leader, p, key)

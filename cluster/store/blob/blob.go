@@ -107,9 +107,11 @@ func (s *Store) prepare() error {
 	}
 	left, err := fs.ReadDir(s.root.FS(), tmpDir) // the directory stays: on a full disk there may be no room for another one
 	for _, e := range left {
-		err = errors.Join(err, s.removeAll(tmpDir+"/"+e.Name()))
+		removeErr := s.removeAll(tmpDir + "/" + e.Name())
+		err = errors.Join(err, removeErr)
 	}
-	return errors.Join(err, s.syncDir("."))
+	syncErr := s.syncDir(".")
+	return errors.Join(err, syncErr)
 }
 
 // Close lets go of the folder.

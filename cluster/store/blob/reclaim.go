@@ -70,7 +70,8 @@ func (s *Store) Reclaim(keepSpares bool) error {
 	}
 	for _, l := range unused {
 		if !isSpare[l] {
-			err = errors.Join(err, s.removeAll(l.dir())) // what remains after a failure is repaired before its next use
+			removeErr := s.removeAll(l.dir()) // what remains after a failure is repaired before its next use
+			err = errors.Join(err, removeErr)
 		}
 	}
 	return err

@@ -107,7 +107,9 @@ func (s *Store) layOut(l layout, list []manifest.ListingEntry) error {
 	at := l.dir()
 	now := s.opts.Now()
 	if info, err := s.root.Lstat(at); err == nil && info.IsDir() {
-		return errors.Join(s.repair(filepath.Join(s.opts.Dir, at), list), s.root.Chtimes(at, now, now))
+		repairErr := s.repair(filepath.Join(s.opts.Dir, at), list)
+		touchErr := s.root.Chtimes(at, now, now)
+		return errors.Join(repairErr, touchErr)
 	}
 	tmp := tmpDir + "/" + tempName()
 	err := s.fill(tmp, l, list)
@@ -117,7 +119,9 @@ func (s *Store) layOut(l layout, list []manifest.ListingEntry) error {
 	if err != nil {
 		return errors.Join(err, s.removeAll(tmp))
 	}
-	return errors.Join(s.syncDir(l.kind), s.root.Chtimes(at, now, now))
+	syncErr := s.syncDir(l.kind)
+	touchErr := s.root.Chtimes(at, now, now)
+	return errors.Join(syncErr, touchErr)
 }
 
 // fill creates the directory tmp with the entries of a listing. A missing blob is reported before a spare is taken.
@@ -188,7 +192,13 @@ func makeDir(root *os.Root, dir string, changed map[string]bool) error {
 		return nil
 	}
 	// Whatever the umask: containers run as other users.
-	return errors.Join(makeDir(root, path.Dir(dir), changed), root.Mkdir(dir, 0o755), root.Chmod(dir, 0o755))
+	if err := makeDir(root, path.Dir(dir), changed); err != nil {
+		return err
+	}
+	if err := root.Mkdir(dir, 0o755); err != nil {
+		return err
+	}
+	return root.Chmod(dir, 0o755)
 }
 
 // place writes one entry of a listing into a directory that exists.
@@ -206,7 +216,10 @@ func (s *Store) place(root *os.Root, e manifest.ListingEntry) error {
 		return err
 	}
 	_, err = f.ReadFrom(r)
-	if err := errors.Join(err, f.Chmod(modeOf(e)), f.Close()); err != nil {
+	if err == nil {
+		err = f.Chmod(modeOf(e))
+	}
+	if err := errors.Join(err, f.Close()); err != nil {
 		return err
 	}
 	return root.Chtimes(e.Path, time.Time{}, stamped(time.Now(), e.Digest))

@@ -141,7 +141,10 @@ func (s *Store) repair(dir string, list []manifest.ListingEntry) error {
 		if info, statErr := root.Lstat(e.Path); statErr == nil && info.Mode().IsRegular() && e.Digest != "" {
 			err = s.overwrite(root, e)
 		} else if err = root.RemoveAll(e.Path); err == nil && e.Digest+e.Link != "" {
-			err = errors.Join(makeDir(root, filepath.Dir(e.Path), map[string]bool{}), s.place(root, e))
+			err = makeDir(root, filepath.Dir(e.Path), map[string]bool{})
+			if err == nil {
+				err = s.place(root, e)
+			}
 		}
 		if err != nil {
 			return err

@@ -110,7 +110,8 @@ func makeKey(path string) (*Key, error) {
 	if err = errors.Join(err, f.Sync(), f.Close()); err == nil {
 		err = os.Link(f.Name(), path) // never over a key that another process made meanwhile
 	}
-	err = errors.Join(err, os.Remove(f.Name()))
+	removeErr := os.Remove(f.Name())
+	err = errors.Join(err, removeErr)
 	if errors.Is(err, fs.ErrExist) {
 		return loadKey(path)
 	}

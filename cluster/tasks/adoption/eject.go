@@ -183,10 +183,19 @@ func writeDockerArchive(out io.Writer, dir, tag string) error {
 	}
 	entries := []map[string]any{{"Config": blob(parts.Config), "Layers": layers, "RepoTags": []string{tag}}}
 	archive := tar.NewWriter(out)
-	return errors.Join(
-		os.Remove(filepath.Join(dir, "index.json")), os.Remove(filepath.Join(dir, "oci-layout")),
-		os.WriteFile(filepath.Join(dir, "manifest.json"), manifest.Canonical(entries), 0o600),
-		archive.AddFS(os.DirFS(dir)), archive.Close())
+	if err := os.Remove(filepath.Join(dir, "index.json")); err != nil {
+		return err
+	}
+	if err := os.Remove(filepath.Join(dir, "oci-layout")); err != nil {
+		return err
+	}
+	if err := os.WriteFile(filepath.Join(dir, "manifest.json"), manifest.Canonical(entries), 0o600); err != nil {
+		return err
+	}
+	if err := archive.AddFS(os.DirFS(dir)); err != nil {
+		return err
+	}
+	return archive.Close()
 }
 
 // decompress replaces a zstd file with its content.
@@ -206,5 +215,8 @@ func decompress(name string) error {
 		return err
 	}
 	_, err = content.WriteTo(out)
-	return errors.Join(err, out.Close(), os.Rename(out.Name(), name))
+	if err := errors.Join(err, out.Close()); err != nil {
+		return err
+	}
+	return os.Rename(out.Name(), name)
 }

@@ -219,7 +219,9 @@ func (r *request) write(p []byte) error {
 		return err
 	}
 	_, err := r.w.Write(p)
-	return errors.Join(err, rc.Flush(), rc.SetWriteDeadline(time.Time{}))
+	flushErr := rc.Flush()
+	deadlineErr := rc.SetWriteDeadline(time.Time{})
+	return errors.Join(err, flushErr, deadlineErr)
 }
 
 func (r *request) send(value any) error {

@@ -42,7 +42,13 @@ func (s *server) runHostSocket(ctx context.Context, _ control.State) error {
 
 func listen(path string, mode os.FileMode) (*net.UnixListener, error) {
 	dir := filepath.Dir(path)
-	if err := errors.Join(os.MkdirAll(dir, 0o711), os.Chmod(dir, 0o700), os.RemoveAll(path)); err != nil {
+	if err := os.MkdirAll(dir, 0o711); err != nil {
+		return nil, err
+	}
+	if err := os.Chmod(dir, 0o700); err != nil {
+		return nil, err
+	}
+	if err := os.RemoveAll(path); err != nil {
 		return nil, err
 	}
 	l, err := net.ListenUnix("unix", &net.UnixAddr{Net: "unix", Name: path})
@@ -193,7 +199,8 @@ func (t *taskSockets) connect(ctx context.Context) error {
 		return err
 	}
 	for task, socket := range t.open {
-		err = errors.Join(err, store.Put(task, socket.listener))
+		putErr := store.Put(task, socket.listener)
+		err = errors.Join(err, putErr)
 	}
 	for task, file := range files {
 		if _, exists := t.open[task]; !exists {

@@ -33,7 +33,10 @@ func (g *gate) runScanner(ctx context.Context, rule *policy.ScanRule, t target) 
 	ctx, cancel := context.WithTimeout(ctx, scanTimeout)
 	defer cancel()
 	dir := filepath.Join(g.cfg.Dir, "scan")
-	if err := errors.Join(os.RemoveAll(dir), os.MkdirAll(dir, 0o700)); err != nil {
+	if err := os.RemoveAll(dir); err != nil {
+		return nil, err
+	}
+	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
 	}
 	defer os.RemoveAll(dir)

@@ -90,7 +90,11 @@ func (g *gate) CheckSignature(ctx context.Context, rules policy.NodeRules, image
 // remember stores a success on disk, so that the digest starts while its registry is down, and drops unused ones.
 func (g *gate) remember(mark string) {
 	dir := filepath.Dir(mark)
-	if err := errors.Join(os.MkdirAll(dir, 0o700), os.WriteFile(mark, nil, 0o600)); err != nil {
+	err := os.MkdirAll(dir, 0o700)
+	if err == nil {
+		err = os.WriteFile(mark, nil, 0o600)
+	}
+	if err != nil {
 		g.Logger.Warn("failed to remember a verified image", "err", err)
 	}
 	entries, _ := os.ReadDir(dir) // cleaning up is optional
@@ -169,7 +173,9 @@ func (g *gate) prepareCosign(
 	if certDir != "" { // linked, because the name of a registry with a port has the list's separator
 		link := filepath.Join(dir, "certs")
 		certDir, err = filepath.Abs(certDir)
-		err = errors.Join(err, os.Symlink(certDir, link))
+		if err == nil {
+			err = os.Symlink(certDir, link)
+		}
 		env = append(env, "SSL_CERT_DIR="+link+":"+cmp.Or(os.Getenv("SSL_CERT_DIR"), "/etc/ssl/certs"))
 	}
 	if s.Key != "" {
@@ -185,7 +191,9 @@ func (g *gate) prepareCosign(
 		files["root.json"], args = s.TrustedRoot, append(args, "--trusted-root=root.json")
 	}
 	for name, content := range files {
-		err = errors.Join(err, os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600))
+		if err == nil {
+			err = os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600)
+		}
 	}
 	return args, env, err
 }

@@ -57,7 +57,8 @@ func (r *router) runWakeRequests(ctx context.Context, _ control.State) error {
 			awaited, err = proxy.Awaited(ctx) // it blocks
 			interval = periodic.AtOnce
 		}
-		if err = errors.Join(err, r.requestWake(ctx, awaited)); err != nil {
+		wakeErr := r.requestWake(ctx, awaited)
+		if err = errors.Join(err, wakeErr); err != nil {
 			r.Logger.Debug("failed to pass on the requests for sleeping services", "err", err)
 			interval = checkInterval / 4
 		}

@@ -255,7 +255,8 @@ func (r *Registrar) respond(c net.Conn, seal func([]byte) ([]byte, error), autho
 		}
 		a = certResponse{Refused: refused}
 	}
-	return errors.Join(err, writeFrame(c, maxCertResponse, a))
+	writeErr := writeFrame(c, maxCertResponse, a)
+	return errors.Join(err, writeErr)
 }
 
 func (r *Registrar) decide(c net.Conn, authorize func(certRequest, Fingerprint) (Admission, error)) (certResponse, error) {

@@ -479,7 +479,8 @@ func (p *Port) admit(l *listener, c *conn, chain []*x509.Certificate) error {
 			g.Refused = Refuse(CodeBusy, "the node is stopping")
 		}
 	}
-	return errors.Join(err, writeFrame(c, maxGreeting, g))
+	writeErr := writeFrame(c, maxGreeting, g)
+	return errors.Join(err, writeErr)
 }
 
 func (p *Port) authorize(l *listener, c *conn, chain []*x509.Certificate) error {

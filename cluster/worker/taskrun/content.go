@@ -111,7 +111,8 @@ func (j *Job) ensureSeeded(ctx context.Context, c *manifest.Container, img runti
 			return err
 		}
 		if !isOwn { // it fails if another task was first, or else like the seed
-			_ = errors.Join(os.MkdirAll(filepath.Dir(dst), 0o755), os.Mkdir(unclaimed, 0o700))
+			_ = os.MkdirAll(filepath.Dir(dst), 0o755)
+			_ = os.Mkdir(unclaimed, 0o700)
 		}
 		if err := seed(src, dst, uid, gid); err != nil || !isOwn {
 			return err

@@ -29,7 +29,10 @@ func (j *Job) identityMounts(ctx context.Context, c *manifest.Container) ([]runt
 		return nil, errors.New("this agent does not issue identity tokens")
 	}
 	dir := j.IdentityDir(j.Task.ID, c.Name)
-	if err := errors.Join(os.MkdirAll(dir, 0o711), os.Chmod(dir, 0o755)); err != nil {
+	if err := os.MkdirAll(dir, 0o711); err != nil {
+		return nil, err
+	}
+	if err := os.Chmod(dir, 0o755); err != nil {
 		return nil, err
 	}
 	if err := j.WriteIdentity(ctx, j.Task.ID, c); err != nil {

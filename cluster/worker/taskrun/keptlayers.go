@@ -132,7 +132,10 @@ func (j *Job) recordHook(id string, took time.Duration) {
 // writeLayerRecord does not sync the record, which would slow each start; neither are the files of the layer.
 func (h *Host) writeLayerRecord(file string, record []byte) error {
 	tmp := filepath.Join(h.LayerRoot(), ".new")
-	err := errors.Join(os.MkdirAll(filepath.Dir(file), 0o700), os.WriteFile(tmp, record, 0o600))
+	err := os.MkdirAll(filepath.Dir(file), 0o700)
+	if err == nil {
+		err = os.WriteFile(tmp, record, 0o600)
+	}
 	if err == nil {
 		return os.Rename(tmp, file)
 	}

@@ -82,7 +82,13 @@ func missingMountPoints(parent *runtime.HostMount, mounts []runtime.HostMount, w
 
 // copyTree recreates a laid-out directory at dst, and returns dst with symbolic links resolved.
 func copyTree(src, dst string) (string, error) {
-	if err := errors.Join(os.RemoveAll(dst), os.MkdirAll(dst, 0o700), os.Chmod(dst, 0o755)); err != nil {
+	if err := os.RemoveAll(dst); err != nil {
+		return "", err
+	}
+	if err := os.MkdirAll(dst, 0o700); err != nil {
+		return "", err
+	}
+	if err := os.Chmod(dst, 0o755); err != nil {
 		return "", err
 	}
 	root, err := os.OpenRoot(dst)

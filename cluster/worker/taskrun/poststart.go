@@ -77,7 +77,8 @@ func (j *Job) runPostStart(ctx context.Context, c *manifest.Container, id string
 		case isRepeated:
 			j.recordFailure(run.mark(i), fmt.Errorf("%w, although it had succeeded on the files of container %s", err, c.Name))
 		default:
-			return &reasonError{catalog.TaskHook, true, errors.Join(err, j.cfg.Runtime.Stop(ctx, id, "SIGKILL", 0))}
+			stopErr := j.cfg.Runtime.Stop(ctx, id, "SIGKILL", 0)
+			return &reasonError{catalog.TaskHook, true, errors.Join(err, stopErr)}
 		}
 	}
 	return nil
@@ -87,7 +88,11 @@ func (j *Job) runPostStart(ctx context.Context, c *manifest.Container, id string
 func (j *Job) recordFailure(mark string, failure error) {
 	text := j.Task.Spec.MaskValues(j.MaskError(&j.Task, failure).Error())
 	j.log.Warn("hook failed; the container keeps running", "task", j.Task.ID, "err", text)
-	if err := errors.Join(os.MkdirAll(filepath.Dir(mark), 0o700), os.WriteFile(mark, []byte(text), 0o600)); err != nil {
+	err := os.MkdirAll(filepath.Dir(mark), 0o700)
+	if err == nil {
+		err = os.WriteFile(mark, []byte(text), 0o600)
+	}
+	if err != nil {
 		j.log.Warn("failed to record the failure of a hook", "task", j.Task.ID, "err", err)
 	}
 }

@@ -138,11 +138,15 @@ func (j *Job) Reap(ctx context.Context) error {
 	if err == nil && j.Task.ID != "" {
 		err = j.removeFiles(ctx)
 	}
-	return errors.Join(err, j.cfg.Network.Detach(ctx, j.Task.ID))
+	detachErr := j.cfg.Network.Detach(ctx, j.Task.ID)
+	return errors.Join(err, detachErr)
 }
 
 func (j *Job) removeFiles(ctx context.Context) error {
 	j.releasePluginMounts(ctx)
 	UnmountShm(j.cfg.RunDir, j.Task.ID)
-	return errors.Join(os.RemoveAll(j.TaskDir()), os.RemoveAll(j.secretDir()), os.RemoveAll(j.contentDir()))
+	taskErr := os.RemoveAll(j.TaskDir())
+	secretErr := os.RemoveAll(j.secretDir())
+	contentErr := os.RemoveAll(j.contentDir())
+	return errors.Join(taskErr, secretErr, contentErr)
 }

@@ -47,14 +47,18 @@ func prepareAside(aside string) error {
 		return fmt.Errorf("%s is not a directory; remove it", dir)
 	}
 	ignore := filepath.Join(dir, ".gitignore")
-	return errors.Join(writeDurably(ignore, []byte("*\n")), os.Chmod(ignore, 0o644)) // Git runs as another user
+	if err := writeDurably(ignore, []byte("*\n")); err != nil {
+		return err
+	}
+	return os.Chmod(ignore, 0o644) // Git runs as another user
 }
 
 func (t transfer) partial() string { return asidePath(t.To, partialSuffix) }
 
 func removePartialCopies(copies []transfer) (err error) {
 	for _, t := range copies {
-		err = errors.Join(err, os.RemoveAll(t.partial()))
+		removeErr := os.RemoveAll(t.partial())
+		err = errors.Join(err, removeErr)
 	}
 	return err
 }

@@ -1,7 +1,6 @@
 package adopt
 
 import (
-	"errors"
 	"io/fs"
 	"os"
 	"path"
@@ -23,7 +22,10 @@ func (p *plan) saveAttributes() error {
 		kind := manifest.Mount{Checkout: true, Dir: info.IsDir()}.VolumeKind()
 		dir := volume.Dir(p.layout.DataRoot, "", state.Volume{Kind: kind, Name: p.stack + "/" + source})
 		tree := filepath.Join(dir, volume.AdoptedDir)
-		if err := errors.Join(os.RemoveAll(tree), os.MkdirAll(tree, 0o700)); err != nil {
+		if err := os.RemoveAll(tree); err != nil {
+			return err
+		}
+		if err := os.MkdirAll(tree, 0o700); err != nil {
 			return err
 		}
 		if !info.IsDir() {
@@ -58,7 +60,10 @@ func (p *plan) copyAttributes(from, to string) error {
 		if err != nil {
 			return err
 		}
-		return errors.Join(copyOwner(info, copied), os.Chmod(copied, info.Mode()))
+		if err := copyOwner(info, copied); err != nil {
+			return err
+		}
+		return os.Chmod(copied, info.Mode())
 	})
 }
 

@@ -137,7 +137,10 @@ func copyEntry(ctx context.Context, from, to string) error {
 	if err != nil {
 		return copyTree(ctx, from, to)
 	}
-	return errors.Join(prepareAside(to), os.Symlink(target, to))
+	if err := prepareAside(to); err != nil {
+		return err
+	}
+	return os.Symlink(target, to)
 }
 
 // isSameEntry reports whether two paths are links to the same target, or files with the same content.

@@ -3,7 +3,6 @@ package adopt
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -118,7 +117,13 @@ func (a *Adoption) stopAndCopy(ctx context.Context, j *journal) error {
 		}
 	}
 	for _, m := range a.moves {
-		if err := errors.Join(m.plan.markOwnVolumes(), m.plan.saveAttributes(), a.carryIgnored(ctx, m)); err != nil {
+		if err := m.plan.markOwnVolumes(); err != nil {
+			return err
+		}
+		if err := m.plan.saveAttributes(); err != nil {
+			return err
+		}
+		if err := a.carryIgnored(ctx, m); err != nil {
 			return err
 		}
 	}
@@ -126,17 +131,21 @@ func (a *Adoption) stopAndCopy(ctx context.Context, j *journal) error {
 }
 
 // setStaleDataAside makes room for Docker's data in the stacks that were ejected.
-func (a *Adoption) setStaleDataAside(j *journal) (err error) {
+func (a *Adoption) setStaleDataAside(j *journal) error {
 	for _, m := range a.moves {
 		if !m.layout.IsEjected {
 			continue
 		}
 		for _, t := range m.plan.copies {
-			err = errors.Join(err, a.setAside(t.To, "ejected", "the stack's stale copy"))
+			if err := a.setAside(t.To, "ejected", "the stack's stale copy"); err != nil {
+				return err
+			}
 		}
-		err = errors.Join(err, a.discardWrittenFiles(j, m.stack, "ejected"))
+		if err := a.discardWrittenFiles(j, m.stack, "ejected"); err != nil {
+			return err
+		}
 	}
-	return err
+	return nil
 }
 
 // markOwnVolumes lets `gitopsctl volume rm` delete the copies of named volumes.

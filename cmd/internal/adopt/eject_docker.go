@@ -308,7 +308,8 @@ func (e *Ejection) removeFixedSubnets(ctx context.Context) error {
 	}
 	networks, err := h.networksToRelease(e.declaredNetworks(), nil)
 	for _, n := range networks {
-		err = errors.Join(err, e.docker.run(ctx, queryTimeout, nil, "network", "rm", "--", n.Name))
+		removeErr := e.docker.run(ctx, queryTimeout, nil, "network", "rm", "--", n.Name)
+		err = errors.Join(err, removeErr)
 	}
 	return err
 }

@@ -241,7 +241,8 @@ func (e *Ejection) fetchValues(ctx context.Context, stack string) (values api.De
 		return values, err
 	}
 	data, err := os.ReadFile(file.Path)
-	if err := errors.Join(err, os.Remove(file.Path)); err != nil {
+	removeErr := os.Remove(file.Path)
+	if err := errors.Join(err, removeErr); err != nil {
 		return values, err
 	}
 	if json.Unmarshal(data, &values) != nil { // its error may quote a value
@@ -293,7 +294,10 @@ func hasContent(name string, want []byte) bool {
 }
 
 func (e *Ejection) makeRoom(name string) error {
-	return errors.Join(e.setAside(name, "before-eject", "the checkout's own file"), os.MkdirAll(filepath.Dir(name), 0o755))
+	if err := e.setAside(name, "before-eject", "the checkout's own file"); err != nil {
+		return err
+	}
+	return os.MkdirAll(filepath.Dir(name), 0o755)
 }
 
 func preparePrivateDir(dir string, owner os.FileInfo) error {
@@ -304,7 +308,16 @@ func preparePrivateDir(dir string, owner os.FileInfo) error {
 		return fmt.Errorf("%s is not a directory; remove it", dir)
 	}
 	ignore := filepath.Join(dir, ".gitignore")
-	return errors.Join(os.Chmod(dir, 0o700), copyOwner(owner, dir), writeDurably(ignore, []byte("*\n")), copyOwner(owner, ignore))
+	if err := os.Chmod(dir, 0o700); err != nil {
+		return err
+	}
+	if err := copyOwner(owner, dir); err != nil {
+		return err
+	}
+	if err := writeDurably(ignore, []byte("*\n")); err != nil {
+		return err
+	}
+	return copyOwner(owner, ignore)
 }
 
 // writeValueFile uses no temporary file, whose name Git might not ignore.
@@ -315,11 +328,18 @@ func writeValueFile(f valueFile, owner os.FileInfo) error {
 	}
 	_, err = file.Write(f.content)
 	if f.mount == nil {
-		err = errors.Join(err, copyOwner(owner, f.path))
+		if err == nil {
+			err = copyOwner(owner, f.path)
+		}
 	} else {
 		uid, _ := strconv.Atoi(f.mount.UID) // root by default, as in a task
 		gid, _ := strconv.Atoi(f.mount.GID)
-		err = errors.Join(err, file.Chown(uid, gid), file.Chmod(os.FileMode(cmp.Or(f.mount.Mode, 0o444))))
+		if err == nil {
+			err = file.Chown(uid, gid)
+		}
+		if err == nil {
+			err = file.Chmod(os.FileMode(cmp.Or(f.mount.Mode, 0o444)))
+		}
 	}
 	return errors.Join(err, file.Sync(), file.Close())
 }

@@ -139,7 +139,8 @@ func (a *Adoption) returnStarted(ctx context.Context, j *journal, approve func(b
 	var stillIdle []string
 	for _, stack := range idle {
 		found, err := a.filterStacks(ctx, []string{stack}, hasRunOnlyJobs)
-		if err := errors.Join(err, a.hold(ctx, found, state.NotAdopted)); err != nil {
+		holdErr := a.hold(ctx, found, state.NotAdopted)
+		if err := errors.Join(err, holdErr); err != nil {
 			return err
 		}
 		stillIdle = append(stillIdle, found...)

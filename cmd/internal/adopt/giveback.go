@@ -42,7 +42,8 @@ func (a *Adoption) awaitStopped(ctx context.Context, stacks []string) error {
 func (a *Adoption) releaseSubnets(ctx context.Context, stacks []string) (err error) {
 	for _, stack := range stacks {
 		op := api.Operation{Stack: stack, Node: a.node}
-		err = errors.Join(err, a.operate(ctx, api.ReleaseSubnets.With(op, struct{}{})))
+		releaseErr := a.operate(ctx, api.ReleaseSubnets.With(op, struct{}{}))
+		err = errors.Join(err, releaseErr)
 	}
 	return err
 }

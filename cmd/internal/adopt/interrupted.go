@@ -1,7 +1,6 @@
 package adopt
 
 import (
-	"cmp"
 	"context"
 	"os"
 	"strings"
@@ -34,7 +33,10 @@ func (a *Adoption) finishInterrupted(ctx context.Context) error {
 
 func (a *Adoption) markFinished(j *journal) error {
 	finished := a.journalPath(j, finishedSuffix)
-	return cmp.Or(os.RemoveAll(finished), moveDurably(a.journalPath(j, unfinishedSuffix), finished))
+	if err := os.RemoveAll(finished); err != nil {
+		return err
+	}
+	return moveDurably(a.journalPath(j, unfinishedSuffix), finished)
 }
 
 // undoInterrupted copies the data of started stacks back. If Docker has run since, or the journal does not tell,

@@ -28,7 +28,8 @@ func (a *Adoption) Undo(ctx context.Context, confirm func(question string) error
 	unfinished, err := a.findJournals(unfinishedSuffix)
 	for _, j := range unfinished {
 		a.docker.host = cmp.Or(a.DockerHost, j.DockerHost)
-		err = errors.Join(err, a.undoInterrupted(ctx, j, confirm))
+		undoErr := a.undoInterrupted(ctx, j, confirm)
+		err = errors.Join(err, undoErr)
 	}
 	if len(unfinished) > 0 || err != nil {
 		return err

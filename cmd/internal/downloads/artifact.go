@@ -107,7 +107,10 @@ func (a *unpacked) addTree(tree fs.FS) error {
 		}
 		if e.Type() == fs.ModeSymlink {
 			link, err := fs.ReadLink(tree, name)
-			return cmp.Or(err, a.addEntry(name, e.Type(), 0, link, strings.NewReader("")))
+			if err != nil {
+				return err
+			}
+			return a.addEntry(name, e.Type(), 0, link, strings.NewReader(""))
 		}
 		file, err := tree.Open(name)
 		if err != nil {

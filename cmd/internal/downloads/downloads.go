@@ -104,7 +104,10 @@ func (c Cache) load(file string) (got render.Download, err error) {
 
 func (c Cache) store(r render.Remote, got render.Download) error {
 	var data bytes.Buffer
-	if err := errors.Join(gob.NewEncoder(&data).Encode(got), os.MkdirAll(c.Dir, 0o700)); err != nil {
+	if err := gob.NewEncoder(&data).Encode(got); err != nil {
+		return err
+	}
+	if err := os.MkdirAll(c.Dir, 0o700); err != nil {
 		return err
 	}
 	entries, _ := os.ReadDir(c.Dir) // they are removed next time

@@ -1,7 +1,6 @@
 package downloads
 
 import (
-	"errors"
 	"io/fs"
 	"path"
 	"regexp"
@@ -87,10 +86,9 @@ func (s *selection) addPath(name string) error {
 	entries, err := fs.ReadDir(s.tree, name)
 	for _, e := range entries {
 		if e.IsDir() || isYAML(e.Name()) {
-			err = errors.Join(err, s.addPath(path.Join(name, e.Name())))
-		}
-		if err != nil {
-			break
+			if err := s.addPath(path.Join(name, e.Name())); err != nil {
+				return err
+			}
 		}
 	}
 	return err

@@ -1,7 +1,6 @@
 package preflight
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -106,7 +105,10 @@ func Inspect(ctx context.Context, config Config, nets *network.Manager) Facts {
 	}
 	// The keeper binds only gateways, so this address conflicts just with a program that holds the port on all addresses.
 	dns := fmt.Sprintf("127.0.0.1:%d", names.ListenPort)
-	f.DNSPortErr = cmp.Or(Port{Protocol: "udp", Address: dns}.tryListen(), Port{Protocol: "tcp", Address: dns}.tryListen())
+	f.DNSPortErr = Port{Protocol: "udp", Address: dns}.tryListen()
+	if f.DNSPortErr == nil {
+		f.DNSPortErr = Port{Protocol: "tcp", Address: dns}.tryListen()
+	}
 	clock, err := unix.Adjtimex(new(unix.Timex))
 	f.ClockSynced = err == nil && clock != unix.TIME_ERROR
 	if f.Runtime.Running {
@@ -147,7 +149,9 @@ func inspectDisk(path string) Disk {
 	}
 	f, err := os.CreateTemp(dir, ".gitopsd-check-")
 	if err == nil {
-		err = errors.Join(f.Close(), os.Remove(f.Name()))
+		closeErr := f.Close()
+		removeErr := os.Remove(f.Name())
+		err = errors.Join(closeErr, removeErr)
 	}
 	return Disk{Path: path, Free: stat.Bavail * uint64(stat.Bsize), InMemory: stat.Type == unix.TMPFS_MAGIC, Err: err}
 }

@@ -120,7 +120,8 @@ func (r *Reviews) Tidy() error {
 	dirs, _ := os.ReadDir(r.storesDir()) // usually missing
 	for _, dir := range dirs {
 		if isGone(dir.Name()) {
-			err = errors.Join(err, os.RemoveAll(filepath.Join(r.storesDir(), dir.Name())))
+			removeErr := os.RemoveAll(filepath.Join(r.storesDir(), dir.Name()))
+			err = errors.Join(err, removeErr)
 		}
 	}
 	return err

@@ -224,7 +224,9 @@ func (s *Sources) Tidy() error {
 	defer s.loading.Unlock()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return errors.Join(s.store.PruneWorktrees(context.Background(), s.trees), s.forgetUnused())
+	pruneErr := s.store.PruneWorktrees(context.Background(), s.trees)
+	forgetErr := s.forgetUnused()
+	return errors.Join(pruneErr, forgetErr)
 }
 
 // Relation implements admission.Sources.

@@ -36,7 +36,8 @@ func (t *Tree) omittedAround(rel string, skip func(name string, isDir bool) bool
 		case ruleSubmodule, ruleLFS:
 			unusable = cmp.Or[error](unusable, UnusableError{p.Rule, p.File + ": " + p.Message})
 		case ruleTooLarge:
-			unusable = cmp.Or(unusable, t.fileTooLarge(p.File))
+			tooLarge := t.fileTooLarge(p.File)
+			unusable = cmp.Or(unusable, tooLarge)
 		default:
 			out = append(out, p)
 		}

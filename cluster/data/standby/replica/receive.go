@@ -61,7 +61,10 @@ func (c Copy) Scan(ctx context.Context) (all []*filetree.Index, err error) {
 // Recover completes an interrupted update, and returns what the trees then hold. The result is zero if they are not a
 // usable copy. A damaged copy is given up, so that the next pass repairs it.
 func (c Copy) Recover() (stamp plan.Copy, err error) {
-	if err := errors.Join(os.MkdirAll(c.Dir, 0o700), os.RemoveAll(c.file(incomingName))); err != nil {
+	if err := os.MkdirAll(c.Dir, 0o700); err != nil {
+		return stamp, err
+	}
+	if err := os.RemoveAll(c.file(incomingName)); err != nil {
 		return stamp, err
 	}
 	if err := c.applyJournal(); err != nil {
@@ -109,7 +112,10 @@ func (c Copy) CheckTaken(taken time.Time) error {
 // Adopt moves trees that a stamp describes into the place of a copy that has none yet.
 func (c Copy) Adopt(trees []string, stamp plan.Copy) error {
 	raw, err := json.Marshal(stamp)
-	if err := errors.Join(err, os.MkdirAll(c.file(incomingName), 0o700)); err != nil {
+	if err != nil {
+		return err
+	}
+	if err := os.MkdirAll(c.file(incomingName), 0o700); err != nil {
 		return err
 	}
 	for i, root := range c.Trees {
