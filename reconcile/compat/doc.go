@@ -3,8 +3,9 @@
 // format 4), 0.2.0 (commit 240162b6, log format 5), 0.3.0 (commit da8b22c9, log format 6), 0.4.0 (commit 8b5a1ea4, log
 // format 7), 0.5.0 (commit 99d183ac, log format 8), 0.6.0 (commit f90c4348, log format 9), 0.7.0 (commit 138e64d3,
 // log format 10), 0.8.0 (commit 7b7d4a9d, log format 11), 0.9.0 (commit 52c61bbf, log format 12), 0.10.0 (commit
-// 1432995a, log format 13) or 0.11.0 (commit cfa9a227, log format 14). A stack or node keeps such data across later
-// releases until it changes, so a shim is still needed after its release has been replaced everywhere.
+// 1432995a, log format 13), 0.11.0 (commit cfa9a227, log format 14) or 0.12.0 (commit 89ad225b, log format 15). A stack
+// or node keeps such data across later releases until it changes, so a shim is still needed after its release has been
+// replaced everywhere.
 //
 // A shim must never apply to a stack that only later releases deployed. It needs evidence that only the earlier release
 // leaves, such as its notice, or it must skip the stacks that [IsAsRendered] has marked.
@@ -65,6 +66,11 @@
 //   - cancelOlderRefresh in reconcile: a refresh overwrote the digests of the running specs, and may still wait for a
 //     job or a snapshot. It is canceled with an event.
 //
+// # Stacks that 0.11.0 deployed
+//
+//   - [WithoutCrashFiles]: a crash discarded the container files of a service with a restart_policy.
+//   - [InputsReading]: the inputs that a stack lacked were not recorded, and hold nothing in its first rendering.
+//
 // # Stacks that any earlier release deployed
 //
 //   - [KeepDeployed]: a correction of a renderer waits for the next commit. It needs no shim of its own.
@@ -104,13 +110,13 @@
 //
 // # Nodes of an earlier release
 //
-// Agents of 0.11.0 run beside this build during an upgrade. [UnsupportedKey] blocks a stack that they could not read,
+// Agents of 0.12.0 run beside this build during an upgrade. [UnsupportedKey] blocks a stack that they could not read,
 // and [state.Command.Adapt] leaves out the other fields that have a later `since` tag.
 //
 // While the log is older than [state.OldestPeerFormat], the leader makes no decisions, so those need no gates. Only the
 // code that still runs then checks for an older format:
 //
-//   - The worker: volumes.DataGates and volumes.RecordWorkCopy.
+//   - The worker: volumes.DataGates, volumes.RecordWorkCopy and imagecheck.IsWorker, which status asks too.
 //   - Liveness and leases: nodes.Observe and lease.Watch.Lapses.
 //   - Status: sites.Groups.AwaitsAnswer and hasFailedByItself in package answers.
 package compat
