@@ -75,7 +75,7 @@ func (l *leader) whenActive(run control.LeaderLoop) control.LeaderLoop {
 	return l.restore.After(l.afterUpgrade(run))
 }
 
-// pendingUpgrade returns why the leader waits, if it does. One of an earlier release does not.
+// pendingUpgrade returns why the leader waits, if it does. One of an earlier release does not wait for the same nodes.
 func (n *Node) pendingUpgrade(v *state.View) (why state.Reason, isPending bool) {
 	leaderID, _ := n.Voters()
 	record, _ := v.Nodes.Get(leaderID)
@@ -90,7 +90,7 @@ func (n *Node) pendingUpgrade(v *state.View) (why state.Reason, isPending bool) 
 	}
 	slices.Sort(names)
 	why = state.Reason{ID: catalog.ClusterUpgradePending, Message: "deployments, failover, backups and alerts are paused " +
-		"while nodes run a release before 0.11.0; tasks keep running"}
+		"while nodes run a release before 0.12.0; tasks keep running"}
 	if stopped := stoppedServices(v); len(stopped) > 0 {
 		why.Message += ", but an unfinished update or backup keeps " + state.ListSome(stopped) + " stopped"
 	}

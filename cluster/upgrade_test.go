@@ -15,7 +15,10 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
-// oldCluster is a leader of this build and a worker whose record has log format 12. Its times are virtual.
+// oldFormat is the newest log format that pauses a cluster.
+const oldFormat = state.OldestPeerFormat - 1
+
+// oldCluster is a leader of this build and a worker whose record has that format. Its times are virtual.
 type oldCluster struct {
 	leader, old *machine
 	hasRun      atomic.Bool // a feature's controller
@@ -35,7 +38,8 @@ func newOldCluster(t *testing.T, w *world) *oldCluster {
 		return nil
 	}
 	// A record that never registers keeps the log old until the worker has joined.
-	c.leader.seedLog(t, state.Set("n-seed", state.Node{Name: "seed", Role: state.RoleWorker, Format: 12, SealKey: c.old.key.Public()}))
+	seed := state.Node{Name: "seed", Role: state.RoleWorker, Format: oldFormat, SealKey: c.old.key.Public()}
+	c.leader.seedLog(t, state.Set("n-seed", seed))
 	c.leader.start()
 	time.Sleep(30 * time.Second)
 	change, secret, err := newLeader(c.leader.Node, 0).members.NewToken(api.Operation{Role: state.RoleWorker}) // the command is refused
@@ -47,7 +51,7 @@ func newOldCluster(t *testing.T, w *world) *oldCluster {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.old.format = 12
+	c.old.format = oldFormat
 	if c.old.held, err = c.old.present(c.leader, token, nil); err != nil {
 		t.Fatal(err)
 	}
@@ -67,7 +71,7 @@ func (c *oldCluster) expectWait(t *testing.T) {
 	if api.KindOf(err) != api.Denied || !strings.Contains(err.Error(), "upgrade gitopsd on old") {
 		t.Errorf("a command during the wait: %v", err)
 	}
-	if format := c.leader.View().Format; format != 12 || c.hasRun.Load() {
+	if format := c.leader.View().Format; format != oldFormat || c.hasRun.Load() {
 		t.Fatalf("during the wait, the format is %d, and a controller has run: %t", format, c.hasRun.Load())
 	}
 }

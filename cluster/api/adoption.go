@@ -97,13 +97,13 @@ type Layout struct {
 	WrittenDir string         `json:"writtenDir,omitempty"`
 	// IsEjected reports whether Docker has taken over the stack, so that its data here is stale.
 	IsEjected bool `json:"ejected,omitempty"`
-	// CarriesFiles is set if the node gives a repository mount the ignored files that adopt has copied.
+	// CarriesFiles is always set. Without it, gitopsctl 0.12.0 copies no ignored files into repository mounts.
 	CarriesFiles bool `json:"carriesFiles,omitempty"`
 	// Current reports whether the stack has applied its newest revision. The rest is empty otherwise.
 	Current    bool                       `json:"current"`
 	DependsOn  []string                   `json:"dependsOn,omitempty"`
 	Containers map[string]ContainerLayout `json:"containers,omitempty"` // by Compose service
-	// KeepsHostnames is always set. Without it, gitopsctl 0.11.0 sends no [AdoptedData.Hostnames].
+	// KeepsHostnames is always set: the node accepts [AdoptedData.Hostnames].
 	KeepsHostnames bool `json:"keepsHostnames,omitempty"`
 	// Networks has the stack's networks by name, each with the subnet that a new task would get.
 	Networks map[string]manifest.Network `json:"networks,omitempty"`

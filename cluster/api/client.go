@@ -440,7 +440,7 @@ func (c *Client) send(ctx context.Context, method, path string, q url.Values, bo
 		return nil, c.unreachable(ctx, err)
 	}
 	c.hasResponded.Store(true)
-	if resp.Header.Get(headerFormat) != "" {
+	if isFromSupportedAgent(resp) {
 		c.needsAgentCheck.Store(false)
 	}
 	age, _ := strconv.ParseInt(resp.Header.Get(headerAge), 10, 64) // absent: 0

@@ -159,9 +159,6 @@ func parseEventQuery(r *http.Request) (q EventQuery, err error) {
 		Watch: r.FormValue("watch") != "",
 		After: cmp.Or(r.Header.Get("Last-Event-ID"), r.FormValue("after")),
 	}
-	if _, key, ok := strings.Cut(r.FormValue("after"), ":"); ok && key == q.After {
-		q.After = r.FormValue("after") // gitopsctl 0.11.0 repeats the key in the header
-	}
 	if t := r.FormValue("since"); t != "" {
 		if q.Since, err = time.Parse(time.RFC3339, t); err != nil {
 			return q, Invalidf("invalid since=%q: use a time such as 2006-01-02T15:04:05Z", clip.Marked(t, 40))

@@ -4,7 +4,6 @@ import (
 	"context"
 	"net/http"
 	"strconv"
-	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -29,9 +28,16 @@ func withFormatHeader(routes []route) []route {
 	return routes
 }
 
-// RefuseOutdatedAgent makes every request but that for its version fail if the agent is older than release 0.11.0. A write
+// RefuseOutdatedAgent makes every request but that for its version fail if the agent is older than release 0.12.0. A write
 // then fails before it is sent, which costs one more request unless a read has preceded it.
 func (c *Client) RefuseOutdatedAgent() { c.needsAgentCheck.Store(true) }
+
+// isFromSupportedAgent reports whether a response shows that its agent is recent enough. The format of the log does not,
+// because another node may hold it back.
+func isFromSupportedAgent(resp *http.Response) bool {
+	format, err := strconv.Atoi(resp.Header.Get(headerFormat))
+	return err == nil && format >= state.OldestPeerFormat
+}
 
 // checkAgent returns an error if the agent is outdated.
 func (c *Client) checkAgent(ctx context.Context) error {
@@ -43,17 +49,8 @@ func (c *Client) checkAgent(ctx context.Context) error {
 		return err
 	}
 	if c.needsAgentCheck.Load() && v.Format < state.OldestPeerFormat {
-		// Another node may hold the log back. Release 0.11.0 is then known by a route that it added for every caller.
-		since := params("since", time.Now().UTC().Format(time.RFC3339))
-		resp, err := c.send(ctx, "GET", "/v1/incidents", since, nil, nil)
-		if KindOf(err) == NotFound {
-			return Conflictf("the agent runs gitopsd %s, which is too old for this gitopsctl; upgrade that agent, "+
-				"or use the gitopsctl of its release", v.Version)
-		}
-		if err != nil {
-			return err
-		}
-		_ = resp.Body.Close()
+		return Conflictf("the agent runs gitopsd %s, which is too old for this gitopsctl; upgrade that agent, "+
+			"or use the gitopsctl of its release", v.Version)
 	}
 	c.needsAgentCheck.Store(false)
 	return nil

@@ -117,15 +117,6 @@ type wireOrigins struct {
 // PlanBundle plans a directory that the caller rendered. It sends the values of secrets, and the mounted files that
 // rendering has produced, but none of the repository.
 func (c *Client) PlanBundle(ctx context.Context, b *manifest.Bundle) (Preview, error) {
-	if slices.ContainsFunc(b.Found, func(f manifest.FoundStack) bool { return len(f.Lacks)+len(f.Filled) > 0 }) {
-		if v, err := c.Ping(ctx); err == nil && v.Format < state.InputsFormat { // an agent refuses a field that it lacks
-			b = new(*b)
-			b.Found = slices.Clone(b.Found)
-			for i := range b.Found {
-				b.Found[i].Lacks, b.Found[i].Filled = nil, nil
-			}
-		}
-	}
 	req := wireBundle{
 		Bundle: b, Places: map[string]wireOrigins{}, Secrets: map[string]map[string][]byte{},
 		Files: renderedFiles(b), Settings: b.SourceSettings,

@@ -102,7 +102,7 @@ func (c *cli) siteTable(sites []state.Site) *table {
 	t := &table{columns: []string{"SITE", "SERVICE", "THROUGH", "ANSWER", "RESULT", "SAME SINCE"}}
 	for _, s := range sites {
 		t.add(s.URL, text(s.URL), text(state.ServiceKey(s.Stack, s.Service)), text(s.Proxy), text(string(s.Answer)),
-			display(s.Display, string(s.Grade)), text(c.when(cmp.Or(s.Changed, s.Asked))))
+			display(s.Display), text(c.when(cmp.Or(s.Changed, s.Asked))))
 	}
 	return t
 }

@@ -118,7 +118,7 @@ func serviceTable(services []status.ServiceStatus, long bool) *table {
 		if s.Schedule != nil { // it has none that is always there
 			tasks, updated = "", ""
 		}
-		t.add(s.Stack+"/"+s.Name, text(name), display(s.Display, string(s.Health)), text(tasks), text(updated),
+		t.add(s.Stack+"/"+s.Name, text(name), display(s.Display), text(tasks), text(updated),
 			text(cmp.Or(s.DisplayImage, s.Image)), text(ports(s.Ports)), text(mode), text(string(s.Step)),
 			text(revision(s.Revision)), text(s.Reason.ID))
 	}

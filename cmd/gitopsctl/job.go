@@ -50,7 +50,7 @@ func jobsOf(services []status.ServiceStatus) []job {
 			continue
 		}
 		j := job{Service: s.Stack + "/" + s.Name, Schedule: s.Schedule, Next: s.Next, Running: []string{}}
-		j.state = display(s.Display, string(s.Health))
+		j.state = display(s.Display)
 		for _, t := range s.Tasks {
 			if t.Desired != state.DesiredStop {
 				j.runs = append(j.runs, t)

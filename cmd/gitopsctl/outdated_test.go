@@ -15,9 +15,8 @@ import (
 
 // releasedAgent responds as the agent of some release does, and records the paths of its requests.
 type releasedAgent struct {
-	version      api.Version
-	hasIncidents bool // from 0.11.0
-	hasHeader    bool // after 0.11.0
+	version api.Version
+	header  string // the format that it reads, which agents send from 0.12.0
 
 	mu    sync.Mutex
 	paths []string
@@ -28,18 +27,15 @@ func (a *releasedAgent) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	defer a.mu.Unlock()
 	path := strings.TrimPrefix(r.URL.Path, "/v1/")
 	a.paths = append(a.paths, path)
-	if a.hasHeader {
-		w.Header().Set("Gitopsd-Format", "15")
+	if a.header != "" {
+		w.Header().Set("Gitopsd-Format", a.header)
 	}
 	var body any = struct{}{}
-	switch {
-	case path == "version":
+	switch path {
+	case "version":
 		body = a.version
-	case path == "nodes":
+	case "nodes":
 		body = []api.NodeInfo{}
-	case path == "incidents" && !a.hasIncidents:
-		w.WriteHeader(http.StatusNotFound)
-		body = api.Error{Message: "no route"}
 	}
 	json.NewEncoder(w).Encode(body)
 }
@@ -64,14 +60,14 @@ func (a *releasedAgent) run(t *testing.T, command string) (code int, output, req
 }
 
 func TestOutdatedAgentIsRefused(t *testing.T) {
-	agent := &releasedAgent{version: api.Version{Version: "0.10.0", Format: 13}}
+	agent := &releasedAgent{version: api.Version{Version: "0.11.0", Format: 14}}
 	for _, command := range []string{"status", "node ls", "incidents", "events --watch", "suspend shop"} {
 		code, output, requests := agent.run(t, command)
-		if code != exitError || !strings.Contains(output, "gitopsd 0.10.0, which is too old") || strings.Contains(requests, "operations") {
+		if code != exitError || !strings.Contains(output, "gitopsd 0.11.0, which is too old") || strings.Contains(requests, "operations") {
 			t.Errorf("%s: exit code %d after the requests %q: %s", command, code, requests, output)
 		}
 	}
-	if code, output, _ := agent.run(t, "version"); code != exitOK || !strings.Contains(output, "gitopsd   0.10.0") {
+	if code, output, _ := agent.run(t, "version"); code != exitOK || !strings.Contains(output, "gitopsd   0.11.0") {
 		t.Errorf("version: exit code %d: %s", code, output)
 	}
 }
@@ -81,15 +77,14 @@ func TestSupportedAgentIsUsed(t *testing.T) {
 		agent       *releasedAgent
 		read, write string
 	}{
-		"0.11.0": {
-			&releasedAgent{version: api.Version{Format: 14}, hasIncidents: true}, "nodes version", "version operations",
+		"0.12.0": {
+			&releasedAgent{version: api.Version{Format: 15}, header: "15"}, "nodes", "version operations",
 		},
-		"0.11.0 with an older log": {
-			&releasedAgent{version: api.Version{Format: 12}, hasIncidents: true},
-			"nodes version incidents", "version incidents operations",
+		"0.12.0 with an older log": {
+			&releasedAgent{version: api.Version{Format: 14}, header: "15"}, "nodes", "version operations",
 		},
-		"a later one with an older log": {
-			&releasedAgent{version: api.Version{Format: 12}, hasIncidents: true, hasHeader: true}, "nodes", "version operations",
+		"0.12.0 behind a proxy that drops the header": {
+			&releasedAgent{version: api.Version{Format: 15}}, "nodes version", "version operations",
 		},
 	} {
 		for command, want := range map[string]string{"node ls -o json": test.read, "suspend shop": test.write} {

@@ -285,7 +285,7 @@ func stackTableWith(c *cli, stacks []status.StackStatus, hasNodes bool) *table {
 			reason = s.Reasons[0].ID
 		}
 		cells := []cell{
-			text(s.Name), word(string(s.Sync)), display(s.Display, string(s.Health)), outcomeCell(&s),
+			text(s.Name), word(string(s.Sync)), display(s.Display), outcomeCell(&s),
 			text(fmt.Sprintf("%d/%d", ready, desired)), text(runs(&s)), text(c.when(since)), text(s.Source), text(reason),
 		}
 		if hasNodes {
@@ -307,7 +307,7 @@ func (c *cli) writeStack(s status.StackStatus, concerns []api.Concern) {
 		field("Node", text(s.Node))
 	}
 	field("Sync", word(string(s.Sync)))
-	field("Health", display(s.Display, string(s.Health)))
+	field("Health", display(s.Display))
 	out := outcomeCell(&s)
 	if s.Outcome.Kind == "" && s.Outcome.Revision.Commit != "" {
 		out.text = cmp.Or(api.LabelOf(&s), activity(s.Outcome))

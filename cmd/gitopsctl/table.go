@@ -27,13 +27,8 @@ var styleOfTone = map[state.Tone]report.Style{
 	state.ToneGood: report.Good, state.ToneBusy: report.Warn, state.ToneWarn: report.Warn, state.ToneBad: report.Bad,
 }
 
-// display is a cell with a state as the daemon words it. One of 0.11.0 sends only the fallback.
-func display(d state.Display, fallback string) cell {
-	if d.Text == "" {
-		return word(fallback)
-	}
-	return cell{d.Text, styleOfTone[d.Tone]}
-}
+// display is a cell with a state as the daemon words it.
+func display(d state.Display) cell { return cell{dash(d.Text), styleOfTone[d.Tone]} }
 
 // text is a cell as it is.
 func text(s string) cell { return cell{text: dash(s)} }

@@ -217,7 +217,7 @@ func (a *acceptance) markAccepted(src *state.Source) {
 	if src.Approved != src.Accepted.Commit { // an approval does not cover a later return to that commit
 		src.Approved = ""
 	}
-	if a.in.Compared && a.recordsInputs() {
+	if a.in.Compared {
 		src.Reading = max(src.Reading, compat.Reading)
 	}
 }

@@ -50,9 +50,7 @@ func MountChanges(v *state.View, b *manifest.Bundle, stacks []*manifest.Stack) (
 		}
 		changes = append(changes, removedSeeds(v, stack)...)
 		for _, edit := range changedWorkCopies(v, stack) {
-			if v.Format >= state.EditsFormat {
-				changes = append(changes, edit.change)
-			}
+			changes = append(changes, edit.change)
 		}
 	}
 	return changes

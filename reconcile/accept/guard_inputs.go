@@ -1,7 +1,6 @@
 package accept
 
 import (
-	"cmp"
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
@@ -70,7 +69,7 @@ func (a *acceptance) checkMissingInputs() (holds []hold) {
 // hasLacked reports whether a stack was accepted without an input.
 func (a *acceptance) hasLacked(name string, input manifest.MissingInput) bool {
 	s := lookup.Stack(a.v, name)
-	isFirstRendering := !a.recordsInputs() || a.src.Reading < compat.InputsReading
+	isFirstRendering := a.src.Reading < compat.InputsReading
 	isUnrecorded := s.Applied != nil && isFirstRendering && input.Kind != manifest.InputDirectory
 	if isUnrecorded || slices.Contains(s.Lacks, input) {
 		return true
@@ -80,11 +79,6 @@ func (a *acceptance) hasLacked(name string, input manifest.MissingInput) bool {
 	}
 	applied, _ := a.v.Rendered(s.Applied.Release) // its mounts show even what no release has recorded
 	return slices.Contains(emptyMounts(&applied, []manifest.MissingInput{input}), input)
-}
-
-// recordsInputs reports whether all nodes can read [state.Stack.Lacks].
-func (a *acceptance) recordsInputs() bool {
-	return cmp.Or(a.in.Format, state.Format) >= state.InputsFormat
 }
 
 // missingInputs lists what a rendered stack would start without.

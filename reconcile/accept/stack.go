@@ -57,7 +57,7 @@ func (a *acceptance) acceptStack(f manifest.FoundStack, spec *manifest.Stack, pr
 		next.SparesUnhealthy = old.SparesUnhealthy || isNew
 	}
 
-	if next.Wanted.Decision == state.DecisionAccepted && a.recordsInputs() {
+	if next.Wanted.Decision == state.DecisionAccepted {
 		next.Lacks = a.missingInputs(spec)
 	}
 	isUpToDate := deployment.IsUpToDate(*old, next.Wanted)

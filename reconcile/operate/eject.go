@@ -27,9 +27,6 @@ func Ejection(v *state.View, stack string, why state.Reason) state.Hold {
 			hold.Writers = append(hold.Writers, writersOf(spec, e.Value)...)
 		}
 	}
-	if state.NewerField(&hold, v.Format) != "" {
-		hold.Writers = nil
-	}
 	return hold
 }
 

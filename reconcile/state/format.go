@@ -25,16 +25,7 @@ const Format = 16
 
 // OldestPeerFormat is the oldest log format whose agents may run beside this build. While the log is older, the leader
 // waits for them to be upgraded. Stored data of every format still opens.
-const OldestPeerFormat = 14
-
-// Each of these is the first log format with what its comment names.
-const (
-	InputsFormat  = 15 // [Stack.Lacks]
-	PoolFormat    = 15 // [Node.OutsidePool]
-	EditsFormat   = 15 // nodes that tell a program's edits from what it writes when it is deployed
-	ProofFormat   = 15 // [Copy.Release] and [Stack.Proven]
-	WorkersFormat = 15 // [Service.HasServed] and [Report.PassesImageCheck]
-)
+const OldestPeerFormat = 15
 
 // A node also runs under an older leader, so its worker and its status still ask for these formats. Each is the first
 // with what its comment names.
@@ -53,4 +44,5 @@ const (
 	MachinesFormat       = 11 // stacks that are listed for a node, and nodes that answer a [HostLook]
 	LeaderlessFormat     = 12 // [Task.IsAuthorized] and [LocalStops]
 	PollingFormat        = 12 // [Stack.Sites], and reports of the certificates of sites
+	WorkersFormat        = 15 // [Service.HasServed], without which a server would count as a worker
 )

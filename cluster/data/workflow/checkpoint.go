@@ -146,7 +146,7 @@ func CheckpointTargets(v *state.View, request api.CheckpointRequest) (targets []
 		if request.Previous != "" {
 			target.Images[t.Service] = request.Previous
 		}
-		if o, isKnown := migration.DeployedBefore(v, &target.Copy); isKnown && v.Format >= state.ProofFormat {
+		if o, isKnown := migration.DeployedBefore(v, &target.Copy); isKnown {
 			target.Release = o.Release
 		}
 		targets = append(targets, target)

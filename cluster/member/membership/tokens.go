@@ -17,10 +17,6 @@ func (l *Leader) NewToken(op api.Operation) (Change, api.Word, error) {
 	if err != nil {
 		return Change{}, "", err
 	}
-	isOutsidePool := op.Restricted && !op.Pool
-	if isOutsidePool && l.View().Format < state.PoolFormat {
-		return Change{}, "", api.Conflictf("an older node would give that worker any task; upgrade all nodes first, or add --pool")
-	}
 	role, now := cmp.Or(op.Role, state.RoleWorker), l.cfg.Now().UTC()
 	token, record, err := trust.NewToken(trust.Role(role), ca.Roots(), now.Add(cmp.Or(op.TTL, api.TokenTTL).Std()))
 	if err != nil {
@@ -33,7 +29,7 @@ func (l *Leader) NewToken(op api.Operation) (Change, api.Word, error) {
 		Expires:     record.Expires.UTC(),
 		By:          op.Actor,
 		Restricted:  op.Restricted,
-		OutsidePool: isOutsidePool,
+		OutsidePool: op.Restricted && !op.Pool,
 	}
 	kind := string(role)
 	if op.Restricted {

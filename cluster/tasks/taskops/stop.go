@@ -82,9 +82,6 @@ func stop(ctx context.Context, r feature.Request, _ struct{}) (api.Result, error
 	}
 	hold.Reason = state.Reason{ID: api.ReasonStopped, Message: "stopped by " + r.Actor + why}
 	hold.Purpose = map[string]string{state.NotAdopted: state.PurposeAdoption, state.Ejecting: state.PurposeEjection}[r.Reason]
-	if state.NewerField(&hold, v.Format) != "" {
-		hold.Purpose = ""
-	}
 	message := "stopped " + path.Join(r.Stack, r.Service) + why
 	return r.Commit(ctx, message, state.Holds.Put(HoldName(r.Stack), e.Version, hold))
 }

@@ -52,7 +52,7 @@ func (p *project) ignoredIn(source string) (names []string) {
 
 // carryIgnored copies those files to where the node takes them from at the first start.
 func (a *Adoption) carryIgnored(ctx context.Context, m *move) error {
-	if !m.layout.CarriesFiles || len(m.plan.checkouts) == 0 {
+	if len(m.plan.checkouts) == 0 {
 		return nil
 	}
 	if err := m.findIgnored(ctx); err != nil { // a program may have added some

@@ -304,7 +304,7 @@ func (p *plan) compareWithCommit(source string, to api.MountLayout) error {
 		isIgnored := absent != nil && slices.ContainsFunc(ignored, func(rel string) bool { return data.IsWithin(name, filepath.Join(source, rel)) })
 		advice := "commit it, or list it in .gitignore"
 		switch {
-		case isIgnored && to.Checkout != "" && p.layout.CarriesFiles:
+		case isIgnored && to.Checkout != "":
 			return nil
 		case isIgnored:
 			advice = "only a writable mount keeps ignored files, so remove :ro, or mount the file on its own"

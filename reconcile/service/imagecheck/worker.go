@@ -24,7 +24,8 @@ func looksLikeServer(spec *manifest.Service) bool {
 	return len(spec.Ports)+len(spec.Routes) > 0 || c.Command == nil && c.Entrypoint == nil
 }
 
-// IsWorker reports whether a task may be one, and no version of its service has shown otherwise.
+// IsWorker reports whether a task may be one, and no version of its service has shown otherwise. The worker and
+// status also ask under an older leader, which does not record that.
 func IsWorker(v *state.View, svc *state.Service, t *state.Task) bool {
 	return v.Format >= state.WorkersFormat && !svc.HasServed && MayBeWorker(v.ServiceSpec(t.Spec))
 }

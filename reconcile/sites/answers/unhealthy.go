@@ -110,7 +110,7 @@ func WaivedCheck(v *state.View, key string, svc *state.Service) string {
 
 // HasServed returns the next value of [state.Service.HasServed].
 func HasServed(v *state.View, key string, svc *state.Service) bool {
-	if svc.HasServed || v.Format < state.WorkersFormat || !imagecheck.MayBeWorker(v.ServiceSpec(svc.Target)) {
+	if svc.HasServed || !imagecheck.MayBeWorker(v.ServiceSpec(svc.Target)) {
 		return svc.HasServed
 	}
 	for id, t := range v.TasksOf(key) {
