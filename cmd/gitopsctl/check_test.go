@@ -19,10 +19,7 @@ func TestCheckReportsCertificatesAndUnwatchedSites(t *testing.T) {
 		`"certificate": {"status": "expired", "accepted": true}`:   {false, "working", ""},
 		`"notWatched": "it has a login"`:                           {false, "working, not watched", "a.test: not watched: it has a login"},
 	} {
-		site := `{"url": "a.test", "grade": "working", ` + fields + `}`
-		if want.result != "working" { // without a display, the client prints the grade
-			site = strings.Replace(site, "{", `{"display": {"text": "`+want.result+`"}, `, 1)
-		}
+		site := `{"url": "a.test", "grade": "working", "display": {"text": "` + want.result + `"}, ` + fields + `}`
 		c, stderr := restartingDaemon(t, "GET /v1/status", `{"index": 7, "stacks": [{"name": "a", "sites": [`+site+`]}]}`)
 		var stdout strings.Builder
 		c.out = &stdout
