@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/data/standby/plan"
 	"github.com/gitopsd/gitopsd/cluster/data/standby/replica"
 	"github.com/gitopsd/gitopsd/cluster/disk/filetree"
+	"github.com/gitopsd/gitopsd/reconcile/backup/failover"
 	"github.com/gitopsd/gitopsd/reconcile/placement/nodes"
 	"github.com/gitopsd/gitopsd/sync/plain/ctxtime"
 )

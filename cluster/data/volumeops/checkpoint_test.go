@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/data/checkpointindex"
-	"github.com/gitopsd/gitopsd/cluster/data/workflow"
+	"github.com/gitopsd/gitopsd/reconcile/backup/workflow"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 

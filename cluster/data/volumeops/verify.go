@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"github.com/gitopsd/gitopsd/cluster/data/restic"
-	"github.com/gitopsd/gitopsd/cluster/data/workflow"
+	"github.com/gitopsd/gitopsd/reconcile/backup/workflow"
 )
 
 // This file verifies snapshots, and reports which of them are damaged.

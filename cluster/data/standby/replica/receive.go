@@ -17,10 +17,10 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/gitopsd/gitopsd/cluster/data/standby/plan"
 	"github.com/gitopsd/gitopsd/cluster/data/volumeops"
 	"github.com/gitopsd/gitopsd/cluster/disk/filetree"
 	"github.com/gitopsd/gitopsd/cluster/internal/durable"
+	"github.com/gitopsd/gitopsd/reconcile/backup/failover"
 )
 
 // Entries of a copy's directory.

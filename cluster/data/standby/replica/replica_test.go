@@ -17,8 +17,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/gitopsd/gitopsd/cluster/data/standby/plan"
 	"github.com/gitopsd/gitopsd/cluster/disk/filetree"
+	"github.com/gitopsd/gitopsd/reconcile/backup/failover"
 )
 
 // pair is two trees with their copy.
