@@ -21,14 +21,6 @@ var (
 		"POST /v1/node/checkpoint-obstacles", roleNode, clusterScope, "Find the volumes that would get no checkpoint")
 )
 
-// CopyRef selects the copies with an ID.
-type CopyRef struct {
-	ID   string `json:"id"`
-	Data string `json:"data,omitempty"` // a [DataCopy.Data]; empty means all
-	// Partial lets [RecoverCopy] restore a checkpoint that lacks its database or a deleted part.
-	Partial bool `json:"partial,omitempty"`
-}
-
 func validateCopyRef(op Operation, ref CopyRef) error {
 	if ref.ID == "" {
 		return Invalidf("%s needs the ID of a copy; see `gitopsctl volume copies`", op.Kind)
@@ -58,14 +50,4 @@ type DataCopy struct {
 	// Returning is set while the files of a container wait for its restart. Problem says why they last failed to return.
 	Returning bool   `json:"returning,omitempty"`
 	Problem   string `json:"problem,omitempty"`
-}
-
-// CheckpointRequest announces a task with a new image.
-type CheckpointRequest struct {
-	Task  string `json:"task"`
-	Index uint64 `json:"index"` // of the log, as the caller sees it
-	// Previous names the images that ran before the task. IsInterim is set if they were not deployed successfully.
-	Previous  string `json:"previous"`
-	IsInterim bool   `json:"interim,omitempty"`
-	IsFinal   bool   `json:"final,omitempty"` // the task starts now
 }

@@ -4,10 +4,11 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 )
 
 // WallClock is [WallTime] for converting many times of one view.
-func WallClock(v *state.View) func(time.Time) time.Time { return calendarOf(v).wall }
+func WallClock(v *state.View) func(time.Time) time.Time { return status.CalendarOf(v).Wall }
 
 // AwaitProxyDrain responds when the proxies on the answering node have stopped routing to a task.
 var AwaitProxyDrain = newEndpoint[TaskQuery, struct{}]("GET /v1/node/proxy-drain", roleNode, clusterScope,

@@ -10,6 +10,7 @@ import (
 	"github.com/agnivade/levenshtein"
 
 	"github.com/gitopsd/gitopsd/cluster/internal/clip"
+	"github.com/gitopsd/gitopsd/reconcile/volumes/refuse"
 )
 
 // Kind classifies an error by what the caller can do about it. Its value is the HTTP status.
@@ -55,11 +56,27 @@ func (e *Error) Error() string { return e.Message }
 
 // KindOf finds the kind of an error; Internal where it has none.
 func KindOf(err error) Kind {
-	var e *Error
-	if errors.As(err, &e) {
+	if e, ok := AsError(err); ok {
 		return e.Kind
 	}
 	return Internal
+}
+
+// AsError finds the API error in the tree of err. The refusal of a planner counts as one.
+func AsError(err error) (*Error, bool) {
+	if e, ok := errors.AsType[*Error](err); ok {
+		return e, true
+	}
+	if e, ok := errors.AsType[refuse.ConflictError](err); ok {
+		return newError(Conflict, e.Error()), true
+	}
+	if e, ok := errors.AsType[refuse.InvalidError](err); ok {
+		return newError(Invalid, e.Error()), true
+	}
+	if e, ok := errors.AsType[refuse.NotFoundError](err); ok {
+		return NotFoundf(e.Kind, e.Name, nil), true
+	}
+	return nil, false
 }
 
 func newError(kind Kind, message string) *Error {

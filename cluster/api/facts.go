@@ -14,99 +14,36 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// calendar converts log time to wall time. Log time stops while there is no leader, so it lags by hours after a machine
-// was off overnight. Each event has both times, which gives the lag. The calendar lists the points at which the lag
-// changed, in order.
-type calendar []period
-
-// period is a span of log time that is behind the clocks by the same amount.
-type period struct {
-	first time.Time // log time of its first event
-	from  time.Time // a moment earlier, to include what that event reports
-	late  time.Duration
-}
-
-// lateness is the smallest change of the lag that counts. The clocks of different machines differ by about that much.
-const lateness = 2 * time.Second
-
-func calendarOf(v *state.View) calendar {
-	var c calendar
-	var previous time.Time
-	for key, e := range v.Events.All() {
-		at, ok := state.EventTime(key)
-		if !ok || e.Value.Time.IsZero() {
-			continue
-		}
-		late := e.Value.Time.Sub(at)
-		if len(c) == 0 || (late-c[len(c)-1].late).Abs() > lateness {
-			p := period{first: at, from: at.Add(-lateness), late: late}
-			// Log time resumes where it stopped, so the moment before may belong to the period before an outage.
-			if e.Value.Kind == "standstill" || !previous.Before(p.from) {
-				p.from = at
-			}
-			c = append(c, p)
-		}
-		previous = at
-	}
-	return c
-}
-
-// wall converts a log time to wall time. A time before the oldest event is as late as that event, and so is a time a
-// moment before any event, because both come from one decision.
-func (c calendar) wall(t time.Time) time.Time {
-	return c.convert(t, func(p period) time.Time { return p.from })
-}
-
-// taskTime is wall for the times of a task. It ignores later events: a run completes without an event, so the next one
-// may follow an outage.
-func (c calendar) taskTime(t time.Time) time.Time {
-	return c.convert(t, func(p period) time.Time { return p.first })
-}
-
-func (c calendar) convert(t time.Time, startOf func(period) time.Time) time.Time {
-	if t.IsZero() || len(c) == 0 {
-		return t
-	}
-	i := len(c) - 1
-	for i > 0 && startOf(c[i]).After(t) {
-		i--
-	}
-	if c[i].late.Abs() <= lateness {
-		return t
-	}
-	return t.Add(c[i].late)
-}
-
 // WallTime converts a log time to wall time.
-func WallTime(v *state.View, at time.Time) time.Time { return calendarOf(v).wall(at) }
+func WallTime(v *state.View, at time.Time) time.Time { return status.WallTime(v, at) }
 
-func (c calendar) outcome(o state.Outcome) state.Outcome {
-	o.Started, o.Ended = c.wall(o.Started), c.wall(o.Ended)
+func convertOutcome(c status.Calendar, o state.Outcome) state.Outcome {
+	o.Started, o.Ended = c.Wall(o.Started), c.Wall(o.Ended)
 	return o
 }
 
-// stack converts all times in a stack's status to wall time.
-func (c calendar) stack(s status.StackStatus) status.StackStatus {
-	s.Outcome = c.outcome(s.Outcome)
-	s.DownSince = c.wall(s.DownSince)
-	s.LastErrors = c.wall(s.LastErrors)
+// convertStack converts all times in a stack's status to wall time.
+func convertStack(c status.Calendar, s status.StackStatus) status.StackStatus {
+	s.Outcome = convertOutcome(c, s.Outcome)
+	s.DownSince = c.Wall(s.DownSince)
+	s.LastErrors = c.Wall(s.LastErrors)
 	for i := range s.OtherOutages {
-		s.OtherOutages[i].Since = c.wall(s.OtherOutages[i].Since)
+		s.OtherOutages[i].Since = c.Wall(s.OtherOutages[i].Since)
 	}
 	for i := range s.Sites {
 		site := &s.Sites[i]
-		site.Asked = c.wall(site.Asked)
-		site.Changed = c.wall(site.Changed)
-		site.FailingSince = c.wall(site.FailingSince)
-		site.Confirmed = c.wall(site.Confirmed)
-		site.Recovered = c.wall(site.Recovered)
-		site.Certificate.MismatchedSince = c.wall(site.Certificate.MismatchedSince)
+		site.Asked = c.Wall(site.Asked)
+		site.Changed = c.Wall(site.Changed)
+		site.FailingSince = c.Wall(site.FailingSince)
+		site.Confirmed = c.Wall(site.Confirmed)
+		site.Recovered = c.Wall(site.Recovered)
+		site.Certificate.MismatchedSince = c.Wall(site.Certificate.MismatchedSince)
 	}
 	for i := range s.Services {
-		s.Services[i].DownSince = c.wall(s.Services[i].DownSince)
+		s.Services[i].DownSince = c.Wall(s.Services[i].DownSince)
 		for j := range s.Services[i].Tasks {
 			t := &s.Services[i].Tasks[j]
-			t.Since, t.Made, t.Ended = c.taskTime(t.Since), c.taskTime(t.Made), c.taskTime(t.Ended)
+			t.Since, t.Made, t.Ended = c.TaskTime(t.Since), c.TaskTime(t.Made), c.TaskTime(t.Ended)
 		}
 	}
 	return s
@@ -115,14 +52,14 @@ func (c calendar) stack(s status.StackStatus) status.StackStatus {
 // statusOf returns the status of one stack and its source, or of all stacks in the caller's scope if the name is empty.
 // A source's status concerns all its stacks, so it is omitted for callers that are limited to some.
 func statusOf(v *state.View, c Caller, stack string) (Status, error) {
-	clocks := calendarOf(v)
-	st := Status{Index: v.Index, At: clocks.wall(v.At), Only: c.Stacks, Sources: []SourceStatus{}, Stacks: []status.StackStatus{}}
+	clocks := status.CalendarOf(v)
+	st := Status{Index: v.Index, At: clocks.Wall(v.At), Only: c.Stacks, Sources: []SourceStatus{}, Stacks: []status.StackStatus{}}
 	sources := c.visibleSources(v)
 	if stack == "" {
 		st.Sources = sources
 		for _, one := range status.All(v) {
 			if c.sees(one.Name) {
-				st.Stacks = append(st.Stacks, clocks.stack(whole(one)))
+				st.Stacks = append(st.Stacks, convertStack(clocks, whole(one)))
 			}
 		}
 		return st, nil
@@ -134,7 +71,7 @@ func statusOf(v *state.View, c Caller, stack string) (Status, error) {
 	if !ok {
 		return st, c.noStack(v, stack)
 	}
-	st.Stacks = append(st.Stacks, clocks.stack(whole(one)))
+	st.Stacks = append(st.Stacks, convertStack(clocks, whole(one)))
 	for _, s := range sources {
 		if s.Name == one.Source {
 			st.Sources = append(st.Sources, s)
@@ -214,9 +151,9 @@ func historyOf(v *state.View, c Caller, stack string) (StackHistory, error) {
 		wait := src.Value.Checks
 		h.Held = &Progress{Stack: stack, Revision: wait.Revision, End: EndBlocked, Reason: wait.Reason}
 	}
-	clocks := calendarOf(v)
+	clocks := status.CalendarOf(v)
 	for i, o := range h.Outcomes {
-		h.Outcomes[i] = clocks.outcome(o)
+		h.Outcomes[i] = convertOutcome(clocks, o)
 	}
 	return h, nil
 }
@@ -234,7 +171,7 @@ func outcomesOf(s state.Stack) []state.Outcome {
 }
 
 func volumesOf(v *state.View, c Caller) []VolumeInfo {
-	out, clocks := []VolumeInfo{}, calendarOf(v)
+	out, clocks := []VolumeInfo{}, status.CalendarOf(v)
 	for k, e := range v.Volumes.All() {
 		if !c.sees(e.Value.Stack) {
 			continue
@@ -245,7 +182,7 @@ func volumesOf(v *state.View, c Caller) []VolumeInfo {
 		e.Value.Orphan = !volumes.IsUsed(v, e.Value)
 		out = append(out, VolumeInfo{
 			Key: k, Copy: data.RoleOf(v, e.Value), Volume: e.Value, Path: volumePath(v, e.Value), NodeName: nodeName(v, e.Value.Node),
-			Since: clocks.wall(e.At), PerTask: e.Value.Kind == manifest.MountAnonymous && spec.Value.Service.Stateful,
+			Since: clocks.Wall(e.At), PerTask: e.Value.Kind == manifest.MountAnonymous && spec.Value.Service.Stateful,
 			Edited: strings.Join(editedFiles(v, e.Value), ", "),
 		})
 	}
@@ -262,14 +199,14 @@ func nodeName(v *state.View, id string) string {
 // secretsOf lists the secrets that users or revisions have set. It omits the cluster's internal secrets, such as its
 // own key and the credentials of sources.
 func secretsOf(v *state.View) []SecretInfo {
-	out, clocks := []SecretInfo{}, calendarOf(v)
+	out, clocks := []SecretInfo{}, status.CalendarOf(v)
 	for k, e := range v.Secrets.All() {
 		if ownSecret(k) {
 			continue
 		}
 		scope, _ := team.SecretScopes.Get(v, k)
 		out = append(out, SecretInfo{
-			Name: k, Stack: e.Value.Stack, Since: clocks.setAt(e), Nodes: len(e.Value.Keys), Scope: scope.Value,
+			Name: k, Stack: e.Value.Stack, Since: secretSetAt(clocks, e), Nodes: len(e.Value.Keys), Scope: scope.Value,
 		})
 	}
 	return out
@@ -277,20 +214,20 @@ func secretsOf(v *state.View) []SecretInfo {
 
 // Registries lists the registries that all nodes log in to.
 func Registries(v *state.View) []RegistryInfo {
-	out, clocks := []RegistryInfo{}, calendarOf(v)
+	out, clocks := []RegistryInfo{}, status.CalendarOf(v)
 	for name, e := range v.Secrets.Below(LoginPrefix) {
 		registry, scope := team.SplitKey(strings.TrimPrefix(name, LoginPrefix))
-		out = append(out, RegistryInfo{Name: registry, Since: clocks.setAt(e), Nodes: len(e.Value.Keys), Scope: scope})
+		out = append(out, RegistryInfo{Name: registry, Since: secretSetAt(clocks, e), Nodes: len(e.Value.Keys), Scope: scope})
 	}
 	return out
 }
 
-// setAt returns when the value of a secret was set. Resealing it for a new node does not count.
-func (c calendar) setAt(e state.Entry[state.Secret]) time.Time {
+// secretSetAt returns when the value of a secret was set. Resealing it for a new node does not count.
+func secretSetAt(c status.Calendar, e state.Entry[state.Secret]) time.Time {
 	if e.Value.SetAt.IsZero() { // written before log format 5
-		return c.wall(e.At)
+		return c.Wall(e.At)
 	}
-	return c.wall(e.Value.SetAt)
+	return c.Wall(e.Value.SetAt)
 }
 
 // ownSecret reports whether a secret is internal to the cluster.

@@ -66,7 +66,7 @@ func TestTimesAreThoseOfTheClocks(t *testing.T) {
 		state.Set(state.EventKey(morning, 0), state.Event{Time: morning.Add(night), Kind: "accept"}),
 		state.Set(state.EventKey(morning.Add(time.Minute), 0), state.Event{Time: morning.Add(night + time.Minute + time.Second), Kind: "finish"}),
 		state.Set("db", state.Secret{}))
-	c := calendarOf(f.View())
+	c := status.CalendarOf(f.View())
 	for at, want := range map[time.Time]time.Time{
 		{}:                            {},
 		evening.Add(-2 * time.Hour):   evening.Add(-2 * time.Hour),
@@ -75,7 +75,7 @@ func TestTimesAreThoseOfTheClocks(t *testing.T) {
 		morning.Add(-time.Second):     morning.Add(night - time.Second), // what the event tells of
 		morning.Add(30 * time.Minute): morning.Add(night + 30*time.Minute),
 	} {
-		if got := c.wall(at); !got.Equal(want) {
+		if got := c.Wall(at); !got.Equal(want) {
 			t.Errorf("%s: got %s, want %s", at, got, want)
 		}
 	}
@@ -104,7 +104,7 @@ func TestOutageKeepsEarlierTimes(t *testing.T) {
 		f.apply(t,
 			state.Set(state.EventKey(deployed, 0), state.Event{Time: deployed, Kind: "finish"}),
 			state.Set(state.EventKey(resumed, 0), state.Event{Time: resumed.Add(test.outage), Kind: test.kind}))
-		got := calendarOf(f.View()).stack(status.StackStatus{
+		got := convertStack(status.CalendarOf(f.View()), status.StackStatus{
 			Outcome:  state.Outcome{Ended: test.outcome},
 			Services: []status.ServiceStatus{{Tasks: []status.TaskStatus{{Since: test.runEnd}, {Since: resumed}}}},
 		})

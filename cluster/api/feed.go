@@ -65,8 +65,8 @@ func (f *feed) send(event, id string, v any) error {
 
 // fail ends a stream with an error. The HTTP status has been sent, so the error is sent as a value.
 func (f *feed) fail(err error) error {
-	var e *Error
-	if !errors.As(err, &e) {
+	e, ok := AsError(err)
+	if !ok {
 		e = newError(Internal, err.Error())
 	}
 	if f.sse {

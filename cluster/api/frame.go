@@ -96,8 +96,8 @@ func (f Frame) exitCode() (int, error) {
 }
 
 func errorFrame(err error) Frame {
-	var e *Error
-	if !errors.As(err, &e) {
+	e, ok := AsError(err)
+	if !ok {
 		e = newError(Internal, err.Error())
 	}
 	e.Message = clip.Marked(e.Message, MaxFrame/2)

@@ -92,12 +92,12 @@ func (n NodeInfo) Presence() string {
 
 func nodesOf(v *state.View) []NodeInfo {
 	out := []NodeInfo{}
-	at, clocks := map[string]int{}, calendarOf(v)
+	at, clocks := map[string]int{}, status.CalendarOf(v)
 	for id, e := range v.Nodes.All() {
-		e.Value.Booted = clocks.wall(e.Value.Booted)
+		e.Value.Booted = clocks.Wall(e.Value.Booted)
 		if e.Value.Gone != nil {
 			gone := *e.Value.Gone
-			gone.Since = clocks.wall(gone.Since)
+			gone.Since = clocks.Wall(gone.Since)
 			e.Value.Gone = &gone
 		}
 		at[id] = len(out)

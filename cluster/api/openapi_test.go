@@ -466,7 +466,7 @@ func firstValue(t *testing.T, body io.Reader) (v any) {
 // schemaName returns the released name of a type's schema, which generated clients use. It does not follow a move of
 // the type's package.
 func schemaName(t reflect.Type) string {
-	if strings.HasSuffix(t.PkgPath(), "/cluster/status/verdict") {
+	if strings.HasSuffix(t.PkgPath(), "/cluster/status/verdict") || strings.HasSuffix(t.PkgPath(), "/reconcile/volumes") {
 		return "api." + t.Name()
 	}
 	_, name, isOfCore := strings.Cut(t.PkgPath(), "/reconcile/")

@@ -29,9 +29,6 @@ const (
 	ReasonImageChanged   = "plan.image-changed"
 )
 
-// NoteOlderImage is part of the only note among [Preview.Checkpoints] that does not hold for every update of a service.
-const NoteOlderImage = " returns to an older image"
-
 // PreviewOf returns the plan of a bundle with the given steps, before policy and the cluster add their findings.
 func PreviewOf(v *state.View, b *manifest.Bundle, steps []plan.Step) Preview {
 	p := Preview{

@@ -20,6 +20,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/transport/trust"
 	"github.com/gitopsd/gitopsd/reconcile/service/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/status"
 )
 
 // Limits of requests.
@@ -317,10 +318,10 @@ func reply(w http.ResponseWriter, v any) error {
 
 // fail responds with an error, unless the response has started.
 func (s *Server) fail(w *recorder, r *http.Request, err error) {
-	var e *Error
+	e, isRefusal := AsError(err)
 	var tooLarge *http.MaxBytesError
 	switch {
-	case errors.As(err, &e):
+	case isRefusal:
 	case errors.As(err, &tooLarge):
 		e = newError(TooLarge, fmt.Sprintf("the request is larger than %d bytes", tooLarge.Limit))
 	default:
@@ -393,7 +394,7 @@ func decode(body io.ReadCloser, limit int64, into any) error {
 
 func (s *Server) version(r *http.Request) (any, error) {
 	v := s.cfg.Backend.View()
-	out := Version{Version: s.cfg.Version, Node: s.cfg.Node, Format: v.Format, Index: v.Index, At: calendarOf(v).wall(v.At)}
+	out := Version{Version: s.cfg.Version, Node: s.cfg.Node, Format: v.Format, Index: v.Index, At: status.CalendarOf(v).Wall(v.At)}
 	if r.FormValue("hash") != "false" {
 		out.Hash = v.Hash()
 	}

@@ -110,7 +110,7 @@ func stackDetailOf(_ context.Context, r Reader, q StackQuery) (StackDetail, erro
 		return StackDetail{}, err
 	}
 	stackStatus, _ := status.OfStack(v, q.Stack)
-	st := Status{Stacks: []status.StackStatus{calendarOf(v).stack(whole(stackStatus))}}
+	st := Status{Stacks: []status.StackStatus{convertStack(status.CalendarOf(v), whole(stackStatus))}}
 	r.addConcerns(v, &st, true)
 	r.caller.Stacks = []string{q.Stack} // limits the pending plan to this stack
 	d := StackDetail{

@@ -27,17 +27,6 @@ var (
 // ReasonFailingOver is given for a service that is stopped for a failover or a switchover.
 const ReasonFailingOver = catalog.StandbyFailingOver
 
-// StandbyRef selects a standby.
-type StandbyRef struct {
-	ID string `json:"id"`
-	// Taken is the time of the copy that the caller accepts for a failover. An older one is refused.
-	Taken time.Time `json:"taken,omitzero"`
-	// UndoRestore accepts a copy from before the last restore of the data.
-	UndoRestore bool `json:"undoRestore,omitempty"`
-	// Switch asks for a last pass after the tasks have stopped. If that fails, the service stays where it is.
-	Switch bool `json:"switch,omitempty"`
-}
-
 // UndoneJobRef selects a job whose last run a failover may have undone.
 type UndoneJobRef struct {
 	Job string `json:"job"` // STACK/SERVICE

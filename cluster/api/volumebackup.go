@@ -1,7 +1,6 @@
 package api
 
 import (
-	"cmp"
 	"net/url"
 	"regexp"
 	"slices"
@@ -81,20 +80,6 @@ var (
 		"1 if the last restore rehearsal failed, or a verification has found damage.", "stack", "service", "replica")
 )
 
-// Repository is a restic repository that stacks can name in their backup policies.
-type Repository struct {
-	Name   string   `json:"name"`
-	URL    string   `json:"url"`              // /PATH, s3:URL or sftp:USER@HOST:PATH
-	Stacks []string `json:"stacks,omitempty"` // that may use it; empty means all
-	// StateRecipient is the age public key that backups of the cluster state are encrypted to.
-	StateRecipient string `json:"stateRecipient,omitempty"`
-}
-
-// Allows reports whether a stack may use the repository.
-func (r Repository) Allows(stack string) bool {
-	return len(r.Stacks) == 0 || slices.Contains(r.Stacks, stack)
-}
-
 // RepositorySpec is a repository with its credentials.
 type RepositorySpec struct {
 	Repository
@@ -171,31 +156,6 @@ type VolumeMove struct {
 	Cold bool `json:"cold,omitempty"` // stop first and copy once
 }
 
-// SnapshotSelection assigns snapshots to volumes.
-type SnapshotSelection struct {
-	Items []SnapshotUse `json:"items"`
-	// Repository overrides the backup policy. Only [ImportVolumes] and [RecoverVolumes] accept it.
-	Repository string `json:"repository,omitempty"`
-	// Existing decides what [RecoverVolumes] does with a host path that has files. By default, it keeps them, and fails
-	// if they look stale or incomplete.
-	Existing ExistingFiles `json:"existing,omitempty"`
-}
-
-// ExistingFiles is a value of [SnapshotSelection.Existing].
-type ExistingFiles string
-
-// The choices for existing files.
-const (
-	KeepExisting    ExistingFiles = "keep"
-	ReplaceExisting ExistingFiles = "replace"
-)
-
-// PathSelection holds the options of [RestorePath].
-type PathSelection struct {
-	SnapshotSelection
-	Path string `json:"path"` // on the host, or in a container
-}
-
 // maxPathLength is that of Linux.
 const maxPathLength = 4096
 
@@ -212,13 +172,6 @@ func PartialRestoreError(lacks []string) error {
 		state.ListSome(lacks))
 }
 
-// Rehearsal holds the options of [RehearseRestore].
-type Rehearsal struct {
-	SnapshotSelection
-	// Command must succeed on the restored data. It replaces the command of the backup policy.
-	Command []string `json:"command,omitempty"`
-}
-
 // maxRehearsalCommand limits the bytes of [Rehearsal.Command].
 const maxRehearsalCommand = 16 << 10
 
@@ -227,13 +180,6 @@ func validateRehearsal(op Operation, r Rehearsal) error {
 		return Invalidf("the command exceeds %d bytes; put it in a script that the service mounts", maxRehearsalCommand)
 	}
 	return validateOwnSnapshots(op, r.SnapshotSelection)
-}
-
-// SnapshotUse is a snapshot for some of the volumes of one [VolumeBackup].
-type SnapshotUse struct {
-	Snapshot string   `json:"snapshot"`
-	Service  string   `json:"service"`
-	Volumes  []string `json:"volumes"` // keys
 }
 
 // IsSnapshotID reports whether id is a restic snapshot ID or its short form.
@@ -287,97 +233,11 @@ type VolumeBackup struct {
 	BackupResult
 }
 
-// BackupResult describes the last successful backup, and any failure since.
-type BackupResult struct {
-	LastSuccess time.Time `json:"lastSuccess,omitzero"`
-	Snapshot    string    `json:"snapshot,omitempty"`
-	Bytes       int64     `json:"bytes,omitempty"`
-	Error       string    `json:"error,omitempty"`
-	// IsUnreachable is set if Error is about a repository that could not be opened.
-	IsUnreachable bool `json:"unreachable,omitempty" since:"14"`
-	// Suspect says why the last successful backup may not restore the data.
-	Suspect string `json:"suspect,omitempty"`
-	// RetentionError says why old snapshots could not be deleted.
-	RetentionError string `json:"retentionError,omitempty"`
-	// LastVerified is the time of the last successful restore rehearsal, and VerifyError any failure since.
-	LastVerified time.Time `json:"lastVerified,omitzero"`
-	VerifyError  string    `json:"verifyError,omitempty"`
-	// VerifiedByCommand is set if the last rehearsal passed a command, and not only a health check.
-	VerifiedByCommand bool `json:"verifiedByCommand,omitempty"`
-}
-
 // SnapshotQuery selects the snapshots of a stack.
 type SnapshotQuery struct {
 	Stack string `json:"stack"`
 	// Repository lets an admin list snapshots of any source, and of a stack that no longer exists.
 	Repository string `json:"repository"`
-}
-
-// Snapshot is a restic snapshot that gitopsd took.
-type Snapshot struct {
-	ID          string               `json:"id"`
-	Repository  string               `json:"repository"`
-	Time        time.Time            `json:"time"`
-	Bytes       int64                `json:"bytes"`
-	Cluster     string               `json:"cluster"`
-	Node        string               `json:"node"` // name
-	NodeID      string               `json:"nodeId"`
-	Source      string               `json:"source"`
-	Stack       string               `json:"stack"`
-	Service     string               `json:"service"`
-	Replica     string               `json:"replica,omitempty"`
-	Operation   string               `json:"operation"`
-	Trigger     string               `json:"trigger"` // manual, schedule, update or prune
-	Consistency manifest.Consistency `json:"consistency"`
-	Revision    manifest.Revision    `json:"revision"`
-	Images      map[string]string    `json:"images,omitempty"`  // by container
-	Volumes     map[string]string    `json:"volumes,omitempty"` // path by SnapshotVolumeName
-	// DiskBytes is the space that each volume took on disk, by SnapshotVolumeName. Older snapshots lack it.
-	DiskBytes map[string]int64 `json:"diskBytes,omitempty"`
-	// LeftOut lists the paths in each volume that the snapshot lacks on purpose, by SnapshotVolumeName.
-	LeftOut map[string][]string `json:"leftOut,omitempty"`
-	// Suspect says why the snapshot may not restore the data.
-	Suspect string `json:"suspect,omitempty"`
-	// Foreign is set unless this cluster took the snapshot, or the one whose state it was restored from.
-	Foreign bool `json:"foreign,omitempty"`
-}
-
-// SnapshotVolumeName identifies a volume in a snapshot, independently of its stack and node.
-func SnapshotVolumeName(vol state.Volume) string {
-	prefix := vol.Stack + "/"
-	if vol.Kind == manifest.MountVolume {
-		prefix = vol.Stack + "_"
-	}
-	if name, ok := strings.CutPrefix(vol.Name, prefix); ok {
-		return string(vol.Kind) + ":" + name
-	}
-	return "named:" + vol.Name
-}
-
-// Has reports whether the snapshot has the data of this very volume, even if another stack owned it then.
-func (s Snapshot) Has(vol state.Volume) bool { return s.nameIn(s.Stack, vol) != "" }
-
-// NameOf returns the key of a volume's data in Volumes, or else that of its counterpart in the snapshot's stack. It
-// returns "" if the snapshot has neither.
-func (s Snapshot) NameOf(vol state.Volume) string {
-	return cmp.Or(s.nameIn(s.Stack, vol), s.nameIn(vol.Stack, vol))
-}
-
-// nameIn returns the key that a stack would give a volume, if Volumes has it. A data directory or seed may have been a
-// written repository mount.
-func (s Snapshot) nameIn(stack string, vol state.Volume) string {
-	vol.Stack = stack
-	kinds := []manifest.MountKind{vol.Kind}
-	if vol.Kind == manifest.MountData || vol.Kind == manifest.MountContent {
-		kinds = append(kinds, manifest.VolumeWorkCopy, manifest.VolumeWorkCopyFile)
-	}
-	for _, kind := range kinds {
-		vol.Kind = kind
-		if name := SnapshotVolumeName(vol); s.Volumes[name] != "" {
-			return name
-		}
-	}
-	return ""
 }
 
 // VolumeOperation is the status of a backup, verification, restore or move.
@@ -421,36 +281,10 @@ type VolumeOperationRef struct {
 	Partial bool `json:"partial,omitempty"`
 }
 
-// VolumeOperationID returns the prefix of the IDs of the volume operations that a request starts.
-func VolumeOperationID(request string) string {
-	return manifest.Hash(strings.TrimRight(request, "+"))[:12]
-}
-
 // DataRollbackQuery selects a rollback. An empty revision means the last deployed one.
 type DataRollbackQuery struct {
 	Stack    string `json:"stack"`
 	Revision string `json:"revision"`
-}
-
-// DataRollback describes a rollback with data.
-type DataRollback struct {
-	// Backup is the operation that took the snapshots. Pass it to RollBackWithData to confirm.
-	Backup    string            `json:"backup"`
-	Revision  manifest.Revision `json:"revision"`
-	Time      time.Time         `json:"time"` // later writes are discarded
-	Volumes   []string          `json:"volumes"`
-	Untouched []string          `json:"untouched,omitempty"` // the stack's other volumes
-	// Lacks describes the databases and the deleted parts of a checkpoint that are not restored.
-	Lacks []string `json:"lacks,omitempty"`
-	// Warnings name what else is lost: the writes of other stacks, or unlogged tables.
-	Warnings []string `json:"warnings,omitempty"`
-	// Alternative says whether the stack is up, and how to keep all writes.
-	Alternative string `json:"alternative,omitempty"`
-	// From is the revision to which another rollback with data can return, if there is one.
-	From manifest.Revision `json:"from,omitzero"`
-	// Name and FromName select Revision and From in a rollback. After a refresh, they are releases instead of commits.
-	Name     string `json:"name,omitempty"`
-	FromName string `json:"fromName,omitempty"`
 }
 
 // VolumeCopyRequest asks the old node of a moving volume for the next pass of the copy.

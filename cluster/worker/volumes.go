@@ -14,6 +14,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/volumes"
+	"github.com/gitopsd/gitopsd/reconcile/volumes/identity"
 )
 
 // This file removes volumes. A volume's record in the log requests the removal and is deleted afterward, so a restarted
@@ -152,6 +153,6 @@ func (w *Worker) removeVolume(ctx context.Context, key string, e state.Entry[sta
 		event = newEvent(ReasonVolumeKept,
 			"volume %s is no longer tracked; its directory is kept because gitopsd did not create it", vol.Name)
 	}
-	item := append(volumeid.Clear(w.cfg.Log.View(), vol), state.Delete[state.Volume](key, e.Version))
+	item := append(identity.Clear(w.cfg.Log.View(), vol), state.Delete[state.Volume](key, e.Version))
 	return w.cfg.Log.Report(ctx, []state.Item{item}, []state.Event{event})
 }

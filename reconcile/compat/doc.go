@@ -90,7 +90,7 @@
 //   - cluster/keeper/names: the DNS server also listens on port 53 until the firewall has the redirect.
 //   - cluster/network/ingress: a proxy that reports a lower level is not asked for the services that requests await.
 //   - cluster/worker: replaceHostNames leaves a hosts file without the managed section alone.
-//   - reconcile/backup/workflow: a backup history may lack the list of saved volumes.
+//   - reconcile/volumes: a backup history may lack the list of saved volumes.
 //   - cluster/observe/notify: an open "blocked" problem has no recovery text (trackProblem).
 //   - cmd/internal/adopt: a journal may lack its stacks.
 //   - cmd/internal/supervisor: a keeper or proxy that runs another binary is replaced, except for the log keeper.

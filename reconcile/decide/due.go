@@ -138,7 +138,7 @@ func stacksWithChangedHolds(v *state.View, after uint64) (stacks []string) {
 		kind, name, _ := strings.Cut(key, "/")
 		if kind == string(state.Holds) || kind == string(state.UpdateGates) ||
 			kind == string(volumes.StandbyCovers) || kind == string(state.Undos) || kind == string(state.HostLooks) ||
-			kind == string(state.Residences) || kind == string(state.EmptyMounts) || volumes.IsSnapshotRecord(kind) {
+			kind == string(state.Residences) || kind == string(state.EmptyMounts) || kind == string(volumes.BackupHistories) {
 			stacks = append(stacks, lookup.StackName(name))
 		}
 	}

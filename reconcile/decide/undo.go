@@ -10,11 +10,6 @@ import (
 
 // This file returns a failed service to its stable spec after its data has gone back to a checkpoint.
 
-// DeclareRollbackPlanner registers the planner of that command, from which a status takes its advice. Call it from init.
-func DeclareRollbackPlanner(plan func(v *state.View, stack, revision string) (migration.DataRollback, bool)) {
-	migration.DeclareRollbackPlanner(plan)
-}
-
 // requestUndos asks for the checkpoints of failed services. It is in the plan that pauses them, so that their new tasks
 // get no traffic in between.
 func (s *stackRun) requestUndos() {

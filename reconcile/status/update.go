@@ -7,6 +7,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/accept/probation"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
+	"github.com/gitopsd/gitopsd/reconcile/operate/checkpoint"
 	"github.com/gitopsd/gitopsd/reconcile/release/change"
 	"github.com/gitopsd/gitopsd/reconcile/release/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/release/images"
@@ -104,7 +105,7 @@ func (u *Update) addClients(v *state.View, stack string, rel *state.Release) {
 
 // addCheckpoint names the checkpoint or snapshot that a rollback of the update would restore.
 func (u *Update) addCheckpoint(v *state.View, stack string, old, current *manifest.Service) {
-	plan, isPossible := migration.FindDataRollback(v, stack, u.Back, old, current)
+	plan, isPossible := migration.FindDataRollback(v, stack, u.Back, old, current, checkpoint.DescribeRollback)
 	if !isPossible {
 		return
 	}

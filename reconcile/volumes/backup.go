@@ -135,26 +135,6 @@ func BackupOriginOf(v *state.View, stack *state.Stack, spec *manifest.Service) s
 	return origin
 }
 
-// snapshots is the source of [HasSnapshot].
-var snapshots struct {
-	kind string
-	has  func(v *state.View, service string) bool
-}
-
-// DeclareSnapshots registers the records, by service key, that say whether a service has a snapshot. Call it from init.
-func DeclareSnapshots(kind string, has func(v *state.View, service string) bool) {
-	snapshots.kind = kind
-	snapshots.has = has
-}
-
-// IsSnapshotRecord reports whether [HasSnapshot] reads records of a kind.
-func IsSnapshotRecord(kind string) bool { return kind == snapshots.kind }
-
-// HasSnapshot reports whether a backup of a service has succeeded. A program without backups cannot rule that out.
-func HasSnapshot(v *state.View, service string) bool {
-	return snapshots.has == nil || snapshots.has(v, service)
-}
-
 // CanRestore reports whether a snapshot could bring a volume back on another node.
 func CanRestore(v *state.View, vol state.Volume) bool {
 	release := lookup.Applied(v, vol.Stack)

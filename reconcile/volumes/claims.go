@@ -74,7 +74,8 @@ func (c *Claim) String() string {
 	return fmt.Sprintf("%s %s is in progress; see `gitopsctl volume operations`", c.Action, c.ID)
 }
 
-var claimSources = []func(v *state.View) []Claim{oneOffClaims}
+// claimSources derive the claims. A claim must end when the node that does the work is lost.
+var claimSources = []func(v *state.View) []Claim{oneOffClaims, operationClaims, failoverClaims}
 
 // oneOffClaims returns a claim for each one-off task on a reachable node.
 func oneOffClaims(v *state.View) (all []Claim) {
@@ -99,10 +100,6 @@ func OfTask(v *state.View, t *state.Task, spec *manifest.Service) (mounted []sta
 	}
 	return mounted
 }
-
-// DeclareClaims registers the claims of a planner. Call it from init. A claim must end when the node that does the
-// work is lost.
-func DeclareClaims(source func(v *state.View) []Claim) { claimSources = append(claimSources, source) }
 
 // FindConflict returns a claim that an action on copies of volumes must wait for, or nil. self is the ID of the
 // operation that asks, if it has one.

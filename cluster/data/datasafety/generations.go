@@ -5,12 +5,14 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/data/volumestatus"
 	"github.com/gitopsd/gitopsd/cluster/disk/volumeid"
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/reconcile/backup/failover"
-	"github.com/gitopsd/gitopsd/reconcile/backup/workflow"
 	stackplan "github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
+	"github.com/gitopsd/gitopsd/reconcile/volumes/identity"
 )
 
 // This file records which copy of a volume is the newest, while tasks use it. A volume without a running task keeps
@@ -27,7 +29,7 @@ type usage struct {
 	unreported []string
 	// events changes with each start, standby pass and backup. advancedFor is its value at the last advance.
 	events, advancedFor string
-	written             volumeid.Generation // by the last advance
+	written             identity.Generation // by the last advance
 	scanned             time.Time           // the last search; zero until a task was seen to run
 	isReleased          bool                // its marker says that no task uses it
 	checkedMounts       string              // the directory and the processes that were last found to agree
@@ -41,7 +43,7 @@ func (u *usage) update(v *state.View, vol state.Volume) {
 	u.tasks = nil
 	u.unreported = nil
 	u.events = ""
-	for _, task := range (workflow.Group{vol}).Tasks(v) {
+	for _, task := range (volumes.Group{vol}).Tasks(v) {
 		if r, _ := v.Reports.Get(task); r.Value.Running() {
 			u.tasks = append(u.tasks, task)
 			u.events += fmt.Sprintln(task, r.Value.Attempt)
@@ -52,10 +54,10 @@ func (u *usage) update(v *state.View, vol state.Volume) {
 	if len(u.tasks) == 0 {
 		return
 	}
-	if s := plan.CopyOf(v, vol); s != nil {
+	if s := failover.CopyOf(v, vol); s != nil {
 		u.events += s.Copy(v).Taken.String()
 	}
-	for _, b := range workflow.Backups(v, stackplan.Now{Log: v.At, Wall: v.At}, vol.Stack) {
+	for _, b := range volumestatus.Backups(v, stackplan.Now{Log: v.At, Wall: v.At}, vol.Stack) {
 		if isAmong(vol, b.Volumes) {
 			u.events += b.Snapshot
 		}
@@ -63,16 +65,16 @@ func (u *usage) update(v *state.View, vol state.Volume) {
 }
 
 // trackUsage returns the next identity of a volume whose disk has passed verification.
-func (w identityWatch) trackUsage(v *state.View, vol state.Volume, e state.Entry[volumeid.Identity]) volumeid.Identity {
+func (w identityWatch) trackUsage(v *state.View, vol state.Volume, e state.Entry[identity.Identity]) identity.Identity {
 	id := e.Value
 	disk, ok := w.disk.(volumeid.GenerationDisk)
 	if !ok || v.Format < volumeid.GenerationFormat {
 		return id
 	}
-	u := w.usages[workflow.Key(vol)]
+	u := w.usages[volumes.Key(vol)]
 	if u == nil {
 		u = &usage{}
-		w.usages[workflow.Key(vol)] = u
+		w.usages[volumes.Key(vol)] = u
 	}
 	u.update(v, vol)
 	pids, isRunning := w.processesOf(u.tasks)
@@ -113,7 +115,7 @@ func (w identityWatch) trackUsage(v *state.View, vol state.Volume, e state.Entry
 }
 
 // release records once that no task uses a volume.
-func (w identityWatch) release(u *usage, vol state.Volume, id volumeid.Identity) {
+func (w identityWatch) release(u *usage, vol state.Volume, id identity.Identity) {
 	if dir, ok := w.disk.(volumeid.Dir); ok && !u.isReleased {
 		u.isReleased = dir.Release(vol, id) == nil // the next survey tries again
 	}
@@ -132,7 +134,7 @@ func (w identityWatch) processesOf(tasks []string) (pids []int, isRunning bool) 
 }
 
 // findOtherMount returns the value for [Identity.Elsewhere]. It reads the mount tables only after a change.
-func (w identityWatch) findOtherMount(u *usage, vol state.Volume, id volumeid.Identity, pids []int) string {
+func (w identityWatch) findOtherMount(u *usage, vol state.Volume, id identity.Identity, pids []int) string {
 	dir, ok := w.disk.(volumeid.Dir)
 	if !ok || len(pids) == 0 {
 		return ""

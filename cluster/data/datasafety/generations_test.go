@@ -9,6 +9,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/disk/volumeid"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes/identity"
 )
 
 func (s *site) restartTask() {
@@ -88,10 +89,10 @@ func TestCurrentCopyRaisesNoAlarm(t *testing.T) {
 		},
 		"cluster state restored": func(s *site) {
 			vol, _ := s.View().Volumes.Get(pgKey)
-			old, _ := volumeid.Get(s.View(), vol.Value)
+			old, _ := identity.Get(s.View(), vol.Value)
 			s.restartTask()
 			s.survey()
-			s.apply(state.Item{volumeid.Records.OnNode("n1").Set("volume/pg", old.Value)})
+			s.apply(state.Item{identity.Records.OnNode("n1").Set("volume/pg", old.Value)})
 		},
 		"copied while the task is stopped": func(s *site) {
 			s.watch.processes = func(string) []int { return nil }

@@ -9,10 +9,10 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/disk/hostpath"
 	"github.com/gitopsd/gitopsd/cluster/disk/volumeid"
-	"github.com/gitopsd/gitopsd/reconcile/backup/workflow"
 	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/volumes"
+	"github.com/gitopsd/gitopsd/reconcile/volumes/identity"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -32,7 +32,7 @@ func (w identityWatch) surveyHostPaths(ctx context.Context, v *state.View) (item
 	}
 	for _, record := range v.Volumes.Below(state.VolumeKey(w.node, manifest.MountBind, "")) {
 		vol := record.Value
-		e, hadFiles := volumeid.Get(v, vol)
+		e, hadFiles := identity.Get(v, vol)
 		if isAccepted := w.wasMissing[vol.Name] && !hadFiles; isAccepted && w.forgetDisk != nil {
 			w.forgetDisk(vol.Name)
 		}
@@ -41,15 +41,15 @@ func (w identityWatch) surveyHostPaths(ctx context.Context, v *state.View) (item
 		switch {
 		case isAbandoned || data.IsSystem(vol.Name):
 			if hadFiles {
-				items = append(items, volumeid.Clear(v, vol))
+				items = append(items, identity.Clear(v, vol))
 			}
 		case hadFiles || hasLastingFiles(ctx, vol.Name):
-			id := volumeid.Identity{ID: volumeid.Arrived, Problem: w.disk.Verify(vol, e.Value)}
+			id := identity.Identity{ID: identity.Arrived, Problem: w.disk.Verify(vol, e.Value)}
 			if id.Problem != "" {
 				w.wasMissing[vol.Name] = true
 			}
 			if id != e.Value {
-				items = append(items, state.Item{volumeid.Put(vol, e.Version, id)})
+				items = append(items, state.Item{identity.Put(vol, e.Version, id)})
 			}
 		}
 	}
@@ -72,7 +72,7 @@ func (w identityWatch) checkHostPath(v *state.View, spec *manifest.Service, vol 
 		return nil
 	}
 	return fmt.Errorf("host path %s had files, and no longer exists; bring it back, or run `gitopsctl volume accept %s` "+
-		"to start with an empty directory", vol.Name, manifest.ShellWord(workflow.Key(vol)))
+		"to start with an empty directory", vol.Name, manifest.ShellWord(volumes.Key(vol)))
 }
 
 // mountsWithin reports whether a service mounts a host path, or a path in it.

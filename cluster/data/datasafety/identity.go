@@ -20,6 +20,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/volumes"
+	"github.com/gitopsd/gitopsd/reconcile/volumes/identity"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -87,7 +88,7 @@ func (w identityWatch) repeat(ctx context.Context, s control.State, name string,
 // hasProblem reports whether the data of one of the node's volumes is missing.
 func (w identityWatch) hasProblem(v *state.View) bool {
 	for _, e := range v.Volumes.Below(w.node + "/") {
-		if id, _ := volumeid.Get(v, e.Value); id.Value.Problem != "" {
+		if id, _ := identity.Get(v, e.Value); id.Value.Problem != "" {
 			return true
 		}
 	}
@@ -99,7 +100,7 @@ func (w identityWatch) survey(v *state.View) (items []state.Item) {
 	if v.Format < state.CausesFormat { // an older leader would not clear an identity after a restore
 		return nil
 	}
-	records := volumeid.Records.OnNode(w.node)
+	records := identity.Records.OnNode(w.node)
 	for key, e := range v.Records.Below(records.Key("")) {
 		if name := strings.TrimPrefix(key, records.Key("")); v.Volumes.Ref(w.node+"/"+name) == nil {
 			items = append(items, state.Item{records.Delete(name, e.Version)})
@@ -124,19 +125,19 @@ func (w identityWatch) survey(v *state.View) (items []state.Item) {
 }
 
 func (w identityWatch) surveyVolume(v *state.View, vol state.Volume) state.Item {
-	e, isKnown := volumeid.Get(v, vol)
+	e, isKnown := identity.Get(v, vol)
 	id, stack := e.Value, &manifest.Stack{DataRoot: e.Value.Root} // the volume may outlive its stack
 	if st := v.Stacks.Ref(vol.Stack); st != nil && st.Value.Applied != nil {
 		if rel := v.Releases.Ref(st.Value.Applied.Release); rel != nil {
 			stack = &rel.Value.Stack
 		}
 	}
-	root := volumeid.RootOf(stack.DataRoot, vol)
+	root := identity.RootOf(stack.DataRoot, vol)
 	switch {
 	case isKnown && id.ID == "": // unreadable
 		return nil
 	case !volumes.IsPortable(stack, vol), vol.Unwritten, isNested(v, vol), isKnown && id.Root != root:
-		return volumeid.Clear(v, vol)
+		return identity.Clear(v, vol)
 	case isKnown:
 		id.Problem = w.disk.Verify(vol, id)
 	}
@@ -147,17 +148,17 @@ func (w identityWatch) surveyVolume(v *state.View, vol state.Volume) state.Item 
 		stamped, err := w.disk.Stamp(root, vol)
 		if err != nil {
 			w.log.Debug("failed to mark a volume; retrying", "volume", vol.Name, "err", err)
-		} else if (!isKnown || id.ID == volumeid.Arrived) && stamped != "" {
-			id = volumeid.Identity{ID: stamped, Root: root}
+		} else if (!isKnown || id.ID == identity.Arrived) && stamped != "" {
+			id = identity.Identity{ID: stamped, Root: root}
 		}
 	}
-	if id.Problem == "" && id.ID != "" && id.ID != volumeid.Arrived {
-		id = w.trackUsage(v, vol, state.Entry[volumeid.Identity]{Value: id, Version: cmp.Or(e.Version, v.Index)})
+	if id.Problem == "" && id.ID != "" && id.ID != identity.Arrived {
+		id = w.trackUsage(v, vol, state.Entry[identity.Identity]{Value: id, Version: cmp.Or(e.Version, v.Index)})
 	}
 	if id == e.Value {
 		return nil
 	}
-	return state.Item{volumeid.Put(vol, e.Version, id)}
+	return state.Item{identity.Put(vol, e.Version, id)}
 }
 
 // isNested reports whether a data path lies inside another one, through which a task may delete it.

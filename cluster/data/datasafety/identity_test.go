@@ -17,6 +17,8 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/backup/workflow"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
+	"github.com/gitopsd/gitopsd/reconcile/volumes/identity"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -92,7 +94,7 @@ func (s *site) shell(script string) {
 func (s *site) survey() { s.apply(s.watch.survey(s.View())...) }
 
 func (s *site) identities() (count int) {
-	for range volumeid.Records.OnNode("n1").All(s.View()) {
+	for range identity.Records.OnNode("n1").All(s.View()) {
 		count++
 	}
 	return count
@@ -147,11 +149,11 @@ func TestChangesOnDisk(t *testing.T) {
 }
 
 func TestWaysOutOfMissingData(t *testing.T) {
-	restore := func(phase workflow.Phase) func(*site) {
+	restore := func(phase volumes.OperationPhase) func(*site) {
 		return func(s *site) {
 			vol, _ := s.View().Volumes.Get(pgKey)
-			s.apply(state.Item{workflow.Operations.Set("op", workflow.Operation{
-				Kind: workflow.Restore, Phase: phase, Parts: []workflow.Part{{Volumes: []state.Volume{vol.Value}}},
+			s.apply(state.Item{volumes.Operations.Set("op", volumes.Operation{
+				Kind: volumes.Restore, Phase: phase, Parts: []volumes.Part{{Volumes: []state.Volume{vol.Value}}},
 			})})
 		}
 	}
@@ -164,7 +166,7 @@ func TestWaysOutOfMissingData(t *testing.T) {
 		},
 		"moved away": func(s *site) {
 			vol, _ := s.View().Volumes.Get(pgKey)
-			s.apply(workflow.Group{vol.Value}.Reassign(s.View(), "n2"))
+			s.apply(workflow.Reassign(s.View(), volumes.Group{vol.Value}, "n2"))
 			s.survey()
 			s.apply(state.Item{state.Set(pgKey, vol.Value)})
 		},
@@ -182,9 +184,9 @@ func TestWaysOutOfMissingData(t *testing.T) {
 	}
 	s := newSite(t, state.Format)
 	s.shell("mv volumes old")
-	restore(workflow.Loading)(s)
+	restore(volumes.Loading)(s)
 	s.expect("")
-	restore(workflow.Done)(s)
+	restore(volumes.Done)(s)
 	s.expect("does not exist")
 }
 
@@ -234,7 +236,7 @@ func TestIdentitiesBeginWithTheUpgrade(t *testing.T) {
 
 func TestUnreadableIdentityKeepsTheTaskWaiting(t *testing.T) {
 	s := newSite(t, state.Format)
-	s.apply(state.Item{state.Set(volumeid.Records.OnNode("n1").Key("volume/pg"), state.Record{Data: []byte(`{"id":7}`)})})
+	s.apply(state.Item{state.Set(identity.Records.OnNode("n1").Key("volume/pg"), state.Record{Data: []byte(`{"id":7}`)})})
 	s.expect("unreadable")
 	if err := s.accept(pgKey); err != nil {
 		t.Fatal(err)
@@ -284,7 +286,7 @@ func TestHostPathThatGitHasMovedIsNotMissing(t *testing.T) {
 	s.apply(state.Item{
 		state.Set("r", state.Release{Stack: s.stack, Services: map[string]string{"db": "/srv/old"}}),
 		state.Set("n1/bind/old", state.Volume{Node: "n1", Kind: manifest.MountBind, Name: "/srv/old"}),
-		volumeid.Records.OnNode("n1").Set("bind/old", volumeid.Identity{Problem: "it does not exist"}),
+		identity.Records.OnNode("n1").Set("bind/old", identity.Identity{Problem: "it does not exist"}),
 	})
 	for target, want := range map[string]int{"/srv/old": 1, "/srv/new": 0} {
 		s.apply(state.Item{state.Set("shop/db", state.Service{Target: target})})

@@ -9,15 +9,17 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
+	"github.com/gitopsd/gitopsd/cluster/data/standby/standbystatus"
+	"github.com/gitopsd/gitopsd/cluster/data/volumestatus"
 	"github.com/gitopsd/gitopsd/cluster/disk/volumeid"
 	"github.com/gitopsd/gitopsd/reconcile/backup/failover"
-	"github.com/gitopsd/gitopsd/reconcile/backup/workflow"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/placement/nodes"
 	stackplan "github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/release/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/volumes"
+	"github.com/gitopsd/gitopsd/reconcile/volumes/identity"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -26,7 +28,7 @@ import (
 // missingNotices returns a notice for each such volume that a service needs. A lost node has concerns of its own.
 func missingNotices(v *state.View, now stackplan.Now) (out []api.Notice) {
 	for node := range v.Nodes.All() {
-		for name, id := range volumeid.Records.OnNode(node).All(v) {
+		for name, id := range identity.Records.OnNode(node).All(v) {
 			e := v.Volumes.Ref(node + "/" + name)
 			if id.Value.Problem == "" || e == nil || nodes.IsLost(v, node) {
 				continue
@@ -44,7 +46,7 @@ func missingNotices(v *state.View, now stackplan.Now) (out []api.Notice) {
 }
 
 func missingNotice(v *state.View, now stackplan.Now, vol state.Volume, problem string, services []string) api.Notice {
-	n := api.Notice{Severity: api.SeverityInfo, Volume: workflow.Key(vol)}
+	n := api.Notice{Severity: api.SeverityInfo, Volume: volumes.Key(vol)}
 	n.Stack, n.Service, _ = strings.Cut(services[0], "/")
 	n.Reason = state.Reason{ID: catalog.VolumeDataMissing, Message: fmt.Sprintf(
 		"the data of volume %s is missing on %s, so %s cannot start: %s",
@@ -55,15 +57,15 @@ func missingNotice(v *state.View, now stackplan.Now, vol state.Volume, problem s
 		}
 	}
 	n.Action = "mount its disk" + waysBack(v, now, vol, "") + ", or run `gitopsctl volume accept " +
-		manifest.ShellWord(workflow.Key(vol)) + "` to continue with what is there, even an older copy or nothing"
+		manifest.ShellWord(volumes.Key(vol)) + "` to continue with what is there, even an older copy or nothing"
 	if vol.Kind == manifest.MountBind {
 		n.Action = "mount its disk, or commit its new path, or after a `git mv` run `gitopsctl var import .` in the checkout" +
 			waysBack(v, now, vol, "") +
-			", or run `gitopsctl volume accept " + manifest.ShellWord(workflow.Key(vol)) + "` to start with an empty directory"
+			", or run `gitopsctl volume accept " + manifest.ShellWord(volumes.Key(vol)) + "` to start with an empty directory"
 	}
-	if e, _ := volumeid.Get(v, vol); e.Value.IsCopiedInUse() {
+	if e, _ := identity.Get(v, vol); volumeid.IsCopiedInUse(e.Value) {
 		n.Action = "put the original directory back, or stop the service, copy the directory again and run " +
-			"`gitopsctl volume accept " + manifest.ShellWord(workflow.Key(vol)) + "`" + waysBack(v, now, vol, "") +
+			"`gitopsctl volume accept " + manifest.ShellWord(volumes.Key(vol)) + "`" + waysBack(v, now, vol, "") +
 			"; if the whole machine was restored from a backup, run `gitopsctl volume accept --all`"
 	}
 	return n
@@ -71,14 +73,14 @@ func missingNotice(v *state.View, now stackplan.Now, vol state.Volume, problem s
 
 // waysBack lists the commands that bring a volume's data back, each after ", or".
 func waysBack(v *state.View, now stackplan.Now, vol state.Volume, restoreFlags string) (ways string) {
-	if s := plan.CopyOf(v, vol); s != nil {
+	if s := failover.CopyOf(v, vol); s != nil {
 		ways += ", or run `gitopsctl failover " + s.Name() + "` to use the standby copy"
 	}
-	for _, b := range workflow.Backups(v, now, vol.Stack) {
+	for _, b := range volumestatus.Backups(v, now, vol.Stack) {
 		if b.Snapshot != "" && isAmong(vol, b.Volumes) {
 			target := state.ServiceKey(b.Stack, b.Service)
 			if vol.Kind == manifest.MountBind && !b.InPlace && restoreFlags == "" { // the other paths are intact
-				target = workflow.Key(vol)
+				target = volumes.Key(vol)
 			}
 			return ways + ", or run `gitopsctl volume restore " + manifest.ShellWord(target) + restoreFlags + "`" +
 				" for the backup of " + b.LastSuccess.UTC().Format(time.RFC3339)
@@ -94,15 +96,15 @@ func accept(ctx context.Context, r feature.Request, _ struct{}) (api.Result, err
 		return api.Result{}, api.NotFoundf("volume", r.Volume, v.Volumes.Keys())
 	}
 	vol, node := e.Value, v.NodeName(e.Value.Node)
-	if !volumeid.IsMissing(v, vol) && vol.Removing == nil { // the last snapshot before a deletion checks the data too
+	if !identity.IsMissing(v, vol) && vol.Removing == nil { // the last snapshot before a deletion checks the data too
 		return api.Result{}, api.Conflictf("%s does not report the data of volume %s as missing", node, vol.Name)
 	}
 	if c := volumes.FindConflict(v, volumes.VolumeAccept, "", vol); c != nil {
 		return api.Result{}, api.Conflictf("volume %s on %s is busy: %s", vol.Name, node, c)
 	}
-	if err := plan.GuardLastCopy(v, r.Operation); err != nil {
+	if err := standbystatus.GuardLastCopy(v, r.Operation); err != nil {
 		return api.Result{}, err
 	}
 	message := fmt.Sprintf("volume %s continues with what is at its path on %s, even if that is nothing", vol.Name, node)
-	return r.Commit(ctx, message, volumeid.Clear(v, vol)...)
+	return r.Commit(ctx, message, identity.Clear(v, vol)...)
 }

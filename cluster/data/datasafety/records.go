@@ -7,12 +7,11 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/control"
-	"github.com/gitopsd/gitopsd/cluster/disk/volumeid"
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
-	"github.com/gitopsd/gitopsd/reconcile/backup/workflow"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/volumes"
+	"github.com/gitopsd/gitopsd/reconcile/volumes/identity"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -50,15 +49,15 @@ func runRecorder(ctx context.Context, l control.Leader) error {
 func (r *recorder) step(v *state.View) (items []state.Item) {
 	var unrecorded []string
 	for _, vol := range volumes.Unrecorded(v) {
-		key := workflow.Key(vol)
+		key := volumes.Key(vol)
 		if unrecorded = append(unrecorded, key); slices.Contains(r.unrecorded, key) {
 			items = append(items, state.Item{state.Put(key, 0, vol)})
 		}
 	}
 	r.unrecorded = unrecorded
 	for node := range v.Removed.All() {
-		for key, e := range v.Records.Below(volumeid.Records.OnNode(node).Key("")) {
-			vol, _ := v.Volumes.Get(node + "/" + strings.TrimPrefix(key, volumeid.Records.OnNode(node).Key("")))
+		for key, e := range v.Records.Below(identity.Records.OnNode(node).Key("")) {
+			vol, _ := v.Volumes.Get(node + "/" + strings.TrimPrefix(key, identity.Records.OnNode(node).Key("")))
 			awaitsRecovery := vol.Value.Kind == manifest.MountBind // which must know that it had files
 			if v.Nodes.Ref(node) == nil && !awaitsRecovery {
 				items = append(items, state.Item{state.Delete[state.Record](key, e.Version)})

@@ -8,9 +8,9 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
-	"github.com/gitopsd/gitopsd/cluster/disk/volumeid"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/volumes"
+	"github.com/gitopsd/gitopsd/reconcile/volumes/identity"
 )
 
 // Commands returns the commands that forget and remove volumes.
@@ -54,7 +54,7 @@ func releaseVolume(ctx context.Context, host feature.Host, r feature.Request) (a
 		if len(tasks) > 0 {
 			message += "; it is recorded again if a task keeps running on it"
 		}
-		return r.Commit(ctx, message, append(volumeid.Clear(v, next), state.Delete[state.Volume](r.Volume, e.Version))...)
+		return r.Commit(ctx, message, append(identity.Clear(v, next), state.Delete[state.Volume](r.Volume, e.Version))...)
 	}
 	message := fmt.Sprintf("%s is deleting volume %s and its data", on, next.Name)
 	if next.Removing != nil {

@@ -5,6 +5,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/disk/volumeid"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes/identity"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -38,10 +39,10 @@ func (r *Rules) CheckVolume(v *state.View, vol state.Volume) error {
 }
 
 // IdentityOf returns the identity of a volume on its node, which is empty if there is none.
-func IdentityOf(v *state.View, vol state.Volume) volumeid.Identity {
-	e, _ := volumeid.Get(v, vol)
+func IdentityOf(v *state.View, vol state.Volume) identity.Identity {
+	e, _ := identity.Get(v, vol)
 	return e.Value
 }
 
 // ClearIdentity returns the changes that accompany the deletion of a volume's record.
-func ClearIdentity(v *state.View, vol state.Volume) state.Item { return volumeid.Clear(v, vol) }
+func ClearIdentity(v *state.View, vol state.Volume) state.Item { return identity.Clear(v, vol) }

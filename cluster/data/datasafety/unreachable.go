@@ -5,7 +5,6 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/reconcile/backup/workflow"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/placement/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
@@ -35,7 +34,7 @@ func unreachableNotices(v *state.View, now plan.Now) (out []api.Notice) {
 			n.Reason = state.Reason{ID: catalog.TaskNodeAwaited, Message: fmt.Sprintf(
 				"the data of %s (%s %s) is on %s, which is unreachable", service, vol.Kind, vol.Name, node)}
 			n.Action = "bring " + node + " back" + waysBack(v, now, vol, " --node-lost") +
-				", or start without the data with `gitopsctl volume forget " + manifest.ShellWord(workflow.Key(vol)) + " --force`"
+				", or start without the data with `gitopsctl volume forget " + manifest.ShellWord(volumes.Key(vol)) + " --force`"
 			seen[service], out = true, append(out, n)
 		}
 	}

@@ -24,6 +24,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/placement/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/volumes"
+	"github.com/gitopsd/gitopsd/reconcile/volumes/identity"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -223,7 +224,7 @@ func inspectChange(ctx context.Context, host feature.Host, source string, change
 			return data.MountFinding{}
 		}
 	}
-	_, hadFiles := volumeid.Get(v, e.Value)
+	_, hadFiles := identity.Get(v, e.Value)
 	return compareFiles(ctx, old, next, hadFiles)
 }
 

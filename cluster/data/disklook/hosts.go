@@ -17,10 +17,10 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/cluster/disk/hostpath"
-	"github.com/gitopsd/gitopsd/cluster/disk/volumeid"
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/reconcile/placement/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes/identity"
 	"github.com/gitopsd/gitopsd/reconcile/volumes/machine"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -227,7 +227,7 @@ func inspectName(ctx context.Context, host feature.Host, name string) state.Find
 		return inspectAddress(addr)
 	}
 	found := inspectPath(ctx, name)
-	_, hadFiles := volumeid.Get(host.View(), state.Volume{Node: host.ID, Kind: manifest.MountBind, Name: name})
+	_, hadFiles := identity.Get(host.View(), state.Volume{Node: host.ID, Kind: manifest.MountBind, Name: name})
 	if found == state.FoundNothing && hadFiles {
 		return state.FoundGone
 	}

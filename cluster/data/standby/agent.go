@@ -12,9 +12,9 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/data/standby/replica"
-	"github.com/gitopsd/gitopsd/reconcile/backup/failover"
 	"github.com/gitopsd/gitopsd/reconcile/backup/workflow"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/plain/ctxtime"
 )
 
@@ -28,16 +28,16 @@ const (
 // job is this node's work in one phase of a standby.
 type job struct {
 	*service
-	sb      plan.Standby
+	sb      volumes.Standby
 	lastErr string // so that it is logged once
 }
 
 // runAgent keeps one job per standby.
 func (s *service) runAgent(ctx context.Context, _ control.State) error {
-	control.RunJobs(ctx, s.State, plan.Standbys, func(v *state.View) map[string]control.Job {
+	control.RunJobs(ctx, s.State, volumes.Standbys, func(v *state.View) map[string]control.Job {
 		s.forgetEnded(v)
 		due := map[string]control.Job{}
-		for id, e := range plan.Standbys.All(v) {
+		for id, e := range volumes.Standbys.All(v) {
 			if e.Value.Worker() == s.ID && !e.Value.Progress(v).Done && !e.Value.AwaitsOldData(v) {
 				due[id] = &job{service: s, sb: e.Value}
 			}
@@ -51,13 +51,13 @@ func (s *service) runAgent(ctx context.Context, _ control.State) error {
 func (s *service) forgetEnded(v *state.View) {
 	for _, byID := range []*sync.Map{&s.senders, &s.pullers} {
 		for id := range byID.Range {
-			if e, _ := plan.Standbys.Get(v, id.(string)); !e.Value.IsActive() {
+			if e, _ := volumes.Standbys.Get(v, id.(string)); !e.Value.IsActive() {
 				byID.Delete(id)
 			}
 		}
 	}
 	for id := range s.lastPasses.Range {
-		if _, exists := plan.Standbys.Get(v, id.(string)); !exists {
+		if _, exists := volumes.Standbys.Get(v, id.(string)); !exists {
 			s.lastPasses.Delete(id)
 		}
 	}
@@ -65,19 +65,19 @@ func (s *service) forgetEnded(v *state.View) {
 
 // IsCurrent implements [control.Job].
 func (j *job) IsCurrent(v *state.View) bool {
-	e, _ := plan.Standbys.Get(v, j.sb.ID)
+	e, _ := volumes.Standbys.Get(v, j.sb.ID)
 	return e.Value.Phase == j.sb.Phase && e.Value.Since.Equal(j.sb.Since)
 }
 
 // Run implements [control.Job].
 func (j *job) Run(ctx context.Context) {
 	// The first report proves that the replica is current, so that a node that replays its log repeats nothing.
-	last, _ := plan.Reports.OnNode(j.ID).Get(j.View(), j.sb.ID)
-	r := plan.Report{Copy: last.Value.Copy, OldData: last.Value.OldData}
+	last, _ := volumes.StandbyReports.OnNode(j.ID).Get(j.View(), j.sb.ID)
+	r := volumes.StandbyReport{Copy: last.Value.Copy, OldData: last.Value.OldData}
 	if !j.report(ctx, r) {
 		return
 	}
-	if j.sb.Phase == plan.Copying {
+	if j.sb.Phase == volumes.StandbyCopying {
 		if j.sb.Reverses != "" && r.Copy.Taken.IsZero() {
 			j.reportAdopted(ctx)
 		}
@@ -107,9 +107,9 @@ func (j *job) describe(err error) string {
 }
 
 // report commits a report and waits until the replica has it. It returns false if the phase is over.
-func (j *job) report(ctx context.Context, r plan.Report) bool {
+func (j *job) report(ctx context.Context, r volumes.StandbyReport) bool {
 	r.Phase, r.Since = j.sb.Phase, j.sb.Since
-	reports := plan.Reports.OnNode(j.ID)
+	reports := volumes.StandbyReports.OnNode(j.ID)
 	for ; ctx.Err() == nil; ctxtime.Sleep(ctx, reportRetry) {
 		v := j.View()
 		if !j.IsCurrent(v) || j.sb.Progress(v).Done {
@@ -141,11 +141,11 @@ func (j *job) openCopy() (replica.Copy, error) {
 }
 
 // perform does the work of a phase other than copying, and adds its results to the report.
-func (j *job) perform(ctx context.Context, r *plan.Report) error {
+func (j *job) perform(ctx context.Context, r *volumes.StandbyReport) error {
 	if j.sb.IsActive() && j.sb.Failover.Switch {
 		return j.takeSwitchPass(ctx, r)
 	}
-	if j.sb.Phase == plan.Preparing {
+	if j.sb.Phase == volumes.StandbyPreparing {
 		c, err := j.openCopy()
 		if err == nil {
 			r.Copy, err = c.Recover()
@@ -156,13 +156,13 @@ func (j *job) perform(ctx context.Context, r *plan.Report) error {
 	if err != nil {
 		return err
 	}
-	if j.sb.Phase == plan.Retiring {
+	if j.sb.Phase == volumes.StandbyRetiring {
 		r.OldData = nil
 		if !control.Until(ctx, j.State, j.sb.CanRetire) {
 			return ctx.Err()
 		}
 	}
-	if j.sb.Phase == plan.Installing {
+	if j.sb.Phase == volumes.StandbyInstalling {
 		if err := (replica.Copy{Dir: j.copyDir()}).CheckTaken(j.sb.Failover.Taken); err != nil {
 			return err
 		}
@@ -170,26 +170,26 @@ func (j *job) perform(ctx context.Context, r *plan.Report) error {
 	if err := j.setAsideCopy(ctx, dirs); err != nil {
 		return err
 	}
-	volumes := j.sb.Volumes.Outermost()
+	vols := j.sb.Volumes.Outermost()
 	for i, d := range dirs {
 		switch {
-		case j.sb.Phase == plan.Installing:
+		case j.sb.Phase == volumes.StandbyInstalling:
 			err = d.Install()
-		case j.sb.Phase != plan.Retiring:
+		case j.sb.Phase != volumes.StandbyRetiring:
 			err = d.Discard()
-		case !workflow.IsTracked(j.View(), j.ID, volumes[i]): // otherwise an operator has brought the volume back
+		case !workflow.IsTracked(j.View(), j.ID, vols[i]): // otherwise an operator has brought the volume back
 			err = d.Retire()
 		}
 		if err != nil {
-			return fmt.Errorf("volume %s: %w", volumes[i].Name, err)
+			return fmt.Errorf("volume %s: %w", vols[i].Name, err)
 		}
-		if old := d.Replaced(); old != "" && j.sb.Phase == plan.Retiring {
+		if old := d.Replaced(); old != "" && j.sb.Phase == volumes.StandbyRetiring {
 			r.OldData = append(r.OldData, old)
 		} else if old != "" {
 			j.Logger.Warn("set aside a directory that was in the way of a failover", "path", old)
 		}
 	}
-	if j.sb.Phase == plan.Retiring {
+	if j.sb.Phase == volumes.StandbyRetiring {
 		if err := j.reuseOldData(dirs, r); err != nil {
 			return err
 		}

@@ -16,6 +16,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/disk/filetree"
 	"github.com/gitopsd/gitopsd/reconcile/backup/failover"
 	"github.com/gitopsd/gitopsd/reconcile/placement/nodes"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/plain/ctxtime"
 )
 
@@ -70,7 +71,7 @@ func (j *job) keepCopy(ctx context.Context) {
 		if err == nil || p.isOriginalBusy() {
 			p.failures = 0
 		}
-		r := plan.Report{Copy: stamp, Error: j.describe(err), Failures: p.failures}
+		r := volumes.StandbyReport{Copy: stamp, Error: j.describe(err), Failures: p.failures}
 		r.NoSpace = errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) // errors of the sender are only text
 		if ctx.Err() != nil || !j.report(ctx, r) {
 			return
@@ -91,9 +92,9 @@ func (j *job) keepCopy(ctx context.Context) {
 		ctxtime.Sleep(ctx, max(stamp.Pause, time.Second/2))
 		for ctx.Err() == nil { // a commit may shorten the interval
 			v := j.View()
-			e, _ := plan.Standbys.Get(v, j.sb.ID)
+			e, _ := volumes.Standbys.Get(v, j.sb.ID)
 			left := min(delay, e.Value.Policy.Interval.Std()) - time.Since(began)
-			if left <= 0 || e.Value.Restored.After(p.restored) || e.Value.LastChange(v).After(p.began) {
+			if left <= 0 || e.Value.Restored.After(p.restored) || failover.LastChange(v, &e.Value).After(p.began) {
 				break
 			}
 			select {
@@ -112,23 +113,23 @@ func (p *puller) isOriginalBusy() bool {
 }
 
 // update runs one pass, and returns what the copy holds afterward.
-func (p *puller) update(ctx context.Context) (plan.Copy, error) {
+func (p *puller) update(ctx context.Context) (volumes.StandbyCopy, error) {
 	v := p.View()
-	e, exists := plan.Standbys.Get(v, p.sb.ID)
+	e, exists := volumes.Standbys.Get(v, p.sb.ID)
 	if !exists {
 		e.Value = p.sb
 	}
 	p.restored, p.began = e.Value.LastRestore(v), v.At
-	if last := e.Value.LastChange(v); last.After(p.began) {
+	if last := failover.LastChange(v, &e.Value); last.After(p.began) {
 		p.began = last
 	}
 	c, err := p.openCopy()
 	if err != nil {
-		return plan.Copy{}, err
+		return volumes.StandbyCopy{}, err
 	}
 	c.Restored, c.Began = p.restored, p.began
 	before, err := c.Recover()
-	isScanDue := p.sb.Phase == plan.Copying && time.Since(p.scanned) > rescanInterval
+	isScanDue := p.sb.Phase == volumes.StandbyCopying && time.Since(p.scanned) > rescanInterval
 	if err != nil || before.Taken.IsZero() || isScanDue {
 		p.base = ""
 	}
@@ -221,7 +222,7 @@ func (p *puller) prefetch(ctx context.Context) (failed error) {
 
 // sendIndex serves the index of a copy to the node with the original, and to nobody else.
 func (s *service) sendIndex(ctx context.Context, _ api.Reader, req api.StandbyPassRequest, w io.Writer) error {
-	e, ok := plan.Standbys.Get(s.View(), req.ID)
+	e, ok := volumes.Standbys.Get(s.View(), req.ID)
 	if !ok || e.Value.From() != api.CallerOf(ctx).Node {
 		return api.Deniedf("", "this node has no standby copy of the calling node's data")
 	}

@@ -6,19 +6,18 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/data/checkpointindex"
 	"github.com/gitopsd/gitopsd/cluster/data/volumeops"
-	"github.com/gitopsd/gitopsd/reconcile/backup/failover"
-	"github.com/gitopsd/gitopsd/reconcile/backup/workflow"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 )
 
 // setAsideCopy keeps a complete copy that Git no longer asks for. That of a deleted volume goes with it.
 func (j *job) setAsideCopy(ctx context.Context, dirs []volumeops.Directory) error {
 	v := j.View()
-	if j.sb.Phase != plan.Dropping || j.sb.Unwanted.IsZero() || v.Format < state.CopiesFormat {
+	if j.sb.Phase != volumes.StandbyDropping || j.sb.Unwanted.IsZero() || v.Format < state.CopiesFormat {
 		return nil
 	}
 	c, err := j.openCopy()
-	var stamp plan.Copy
+	var stamp volumes.StandbyCopy
 	if err == nil {
 		stamp, err = c.Recover()
 	}
@@ -26,7 +25,7 @@ func (j *job) setAsideCopy(ctx context.Context, dirs []volumeops.Directory) erro
 		return nil
 	}
 	for i, vol := range j.sb.Volumes.Outermost() {
-		if !v.Volumes.Has(workflow.Key(vol)) {
+		if !v.Volumes.Has(volumes.Key(vol)) {
 			continue
 		}
 		vol.Node = j.ID

@@ -16,8 +16,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/data/standby/replica"
 	"github.com/gitopsd/gitopsd/cluster/disk/filetree"
 	"github.com/gitopsd/gitopsd/cluster/disk/volumeid"
-	"github.com/gitopsd/gitopsd/reconcile/backup/failover"
-	"github.com/gitopsd/gitopsd/reconcile/backup/workflow"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 )
 
 // This file is the part of the node with the original.
@@ -35,7 +34,7 @@ func (s *service) sendPass(ctx context.Context, _ api.Reader, req api.StandbyPas
 	source := replica.Source{Asked: time.Now(), SpoolDir: s.workDir()}
 	control.Await(ctx, s, req.Index)
 	v := s.View()
-	e, ok := plan.Standbys.Get(v, req.ID)
+	e, ok := volumes.Standbys.Get(v, req.ID)
 	sb, caller := &e.Value, api.CallerOf(ctx).Node
 	if !ok || caller == "" || sb.To != caller || sb.From() != s.ID {
 		return api.Deniedf("", "the calling node has no standby copy of this node's data")
@@ -83,10 +82,10 @@ func (s *service) sendPass(ctx context.Context, _ api.Reader, req api.StandbyPas
 }
 
 // checkOriginal returns an error unless this node's data is authoritative, present and not being replaced.
-func (s *service) checkOriginal(sb *plan.Standby) error {
+func (s *service) checkOriginal(sb *volumes.Standby) error {
 	v := s.View()
-	if e, _ := plan.Standbys.Get(v, sb.ID); !e.Value.IsActive() || e.Value.Phase != sb.Phase ||
-		sb.Phase != plan.Copying && !sb.Failover.Switch {
+	if e, _ := volumes.Standbys.Get(v, sb.ID); !e.Value.IsActive() || e.Value.Phase != sb.Phase ||
+		sb.Phase != volumes.StandbyCopying && !sb.Failover.Switch {
 		return errors.New("the standby is no longer updated")
 	}
 	if id := sb.Volumes.ReplacedBy(v); id != "" {
@@ -102,10 +101,10 @@ func (s *service) checkOriginal(sb *plan.Standby) error {
 
 // whilePaused calls f while all tasks that mount the volumes are paused.
 func (s *service) whilePaused(
-	ctx context.Context, sb *plan.Standby, f func(context.Context) error,
+	ctx context.Context, sb *volumes.Standby, f func(context.Context) error,
 ) (time.Duration, error) {
 	// While a copy moves, two standbys have the same volumes, and the end of one pause would end the other.
-	lock, _ := s.pausing.LoadOrStore(workflow.Key(sb.Volumes[0]), new(sync.Mutex))
+	lock, _ := s.pausing.LoadOrStore(volumes.Key(sb.Volumes[0]), new(sync.Mutex))
 	lock.(*sync.Mutex).Lock()
 	defer lock.(*sync.Mutex).Unlock()
 	tasks := sb.Volumes.Tasks(s.View())
@@ -123,7 +122,7 @@ func (s *service) whilePaused(
 }
 
 func (s *service) fetchIndexes(
-	ctx context.Context, sb *plan.Standby, req api.StandbyPassRequest, trees int,
+	ctx context.Context, sb *volumes.Standby, req api.StandbyPassRequest, trees int,
 ) ([]*filetree.Index, error) {
 	ctx, cancel := context.WithTimeout(ctx, indexTimeout)
 	defer cancel()

@@ -14,12 +14,14 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
+	"github.com/gitopsd/gitopsd/cluster/data/standby/standbystatus"
 	"github.com/gitopsd/gitopsd/cluster/data/volumeops"
 	"github.com/gitopsd/gitopsd/cluster/disk/volume"
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/reconcile/backup/failover"
 	stackplan "github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/plain/ctxtime"
 )
 
@@ -54,8 +56,10 @@ func New(host feature.Host, dataRoot string) feature.Feature {
 			api.NodeStandbyPass.HandleStream(s.sendPass),
 			api.NodeStandbyIndex.HandleStream(s.sendIndex),
 		},
-		Notices:     func(v *state.View) []api.Notice { return append(plan.Notices(v, s.Now()), plan.ServerNotices(v)...) },
-		GuardVolume: plan.GuardLastCopy,
+		Notices: func(v *state.View) []api.Notice {
+			return append(standbystatus.Notices(v, s.Now()), standbystatus.ServerNotices(v)...)
+		},
+		GuardVolume: standbystatus.GuardLastCopy,
 	}
 }
 
@@ -68,7 +72,7 @@ func runLeader(ctx context.Context, l control.Leader) error {
 			changed, stacks = v.Stacks.Keys(), map[string]bool{}
 		}
 		for _, stack := range changed {
-			if delete(stacks, stack); plan.HasPolicy(v, stack) {
+			if delete(stacks, stack); failover.HasPolicy(v, stack) {
 				stacks[stack] = true
 			}
 		}
@@ -87,7 +91,7 @@ func runLeader(ctx context.Context, l control.Leader) error {
 }
 
 func hasStandbys(v *state.View) bool {
-	for range v.Records.Below(plan.Standbys.Key("")) {
+	for range v.Records.Below(volumes.Standbys.Key("")) {
 		return true
 	}
 	return false
@@ -103,14 +107,14 @@ func step(ctx context.Context, l control.Leader, seen uint64, stacks map[string]
 			later = v.Stacks.Keys()
 		}
 		all := slices.Compact(slices.Sorted(slices.Values(slices.Concat(names, later))))
-		items, wake := plan.Step(v, now, slices.DeleteFunc(all, func(name string) bool { return !plan.HasPolicy(v, name) }))
+		items, wake := failover.Step(v, now, slices.DeleteFunc(all, func(name string) bool { return !failover.HasPolicy(v, name) }))
 		*next = wake
 		return l.ProposePlan(ctx, &stackplan.Plan{Items: items}, v)
 	})
 }
 
 func failOver(ctx context.Context, r feature.Request, ref api.StandbyRef) (api.Result, error) {
-	change, message, err := plan.RequestFailover(r.Leader.View(), r.Leader.Now(), ref, r.Actor)
+	change, message, err := failover.RequestFailover(r.Leader.View(), r.Leader.Now(), ref, r.Actor)
 	if err != nil {
 		return api.Result{}, err
 	}
@@ -118,7 +122,7 @@ func failOver(ctx context.Context, r feature.Request, ref api.StandbyRef) (api.R
 }
 
 func discard(ctx context.Context, r feature.Request, ref api.StandbyRef) (api.Result, error) {
-	change, message, err := plan.RequestDiscard(r.Leader.View(), r.Leader.Now(), ref.ID)
+	change, message, err := failover.RequestDiscard(r.Leader.View(), r.Leader.Now(), ref.ID)
 	if err != nil {
 		return api.Result{}, err
 	}
@@ -126,7 +130,7 @@ func discard(ctx context.Context, r feature.Request, ref api.StandbyRef) (api.Re
 }
 
 func dismiss(ctx context.Context, r feature.Request, ref api.UndoneJobRef) (api.Result, error) {
-	change, message, err := plan.RequestDismiss(r.Leader.View(), ref.Job)
+	change, message, err := failover.RequestDismiss(r.Leader.View(), ref.Job)
 	if err != nil {
 		return api.Result{}, err
 	}
@@ -135,7 +139,7 @@ func dismiss(ctx context.Context, r feature.Request, ref api.UndoneJobRef) (api.
 
 func (s *service) list(_ context.Context, r api.Reader, q api.StackQuery) ([]api.Standby, error) {
 	all := []api.Standby{}
-	for _, st := range plan.Status(s.View(), s.Now()) { // includes removed stacks
+	for _, st := range standbystatus.All(s.View(), s.Now()) { // includes removed stacks
 		if r.Sees(st.Stack) && (q.Stack == "" || q.Stack == st.Stack) {
 			all = append(all, st)
 		}
@@ -147,7 +151,7 @@ func (s *service) list(_ context.Context, r api.Reader, q api.StackQuery) ([]api
 func (s *service) workDir() string { return filepath.Join(s.dataRoot, volume.WorkDir) }
 
 // directories returns this node's locations of the outermost volumes of a standby.
-func (s *service) directories(sb *plan.Standby) (all []volumeops.Directory, err error) {
+func (s *service) directories(sb *volumes.Standby) (all []volumeops.Directory, err error) {
 	for _, vol := range sb.Volumes.Outermost() {
 		d, err := volumeops.Locate(s.dataRoot, sb.Roots[vol.Stack], "standby-"+sb.ID, vol)
 		if err != nil {

@@ -7,7 +7,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/data/volumeops"
-	"github.com/gitopsd/gitopsd/reconcile/backup/failover"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/plain/ctxtime"
 )
 
@@ -17,11 +17,11 @@ import (
 const startTime = 5 * time.Second
 
 // takeSwitchPass takes the pass before the tasks stop, or waits for them and takes the last one.
-func (j *job) takeSwitchPass(ctx context.Context, r *plan.Report) (err error) {
-	if j.sb.Phase == plan.Preparing && !control.Until(ctx, j.State, j.sb.CanTakeLastPass) {
+func (j *job) takeSwitchPass(ctx context.Context, r *volumes.StandbyReport) (err error) {
+	if j.sb.Phase == volumes.StandbyPreparing && !control.Until(ctx, j.State, j.sb.CanTakeLastPass) {
 		return ctx.Err()
 	}
-	if j.sb.Phase == plan.CatchingUp { // the service must not be down during a download
+	if j.sb.Phase == volumes.StandbyCatchingUp { // the service must not be down during a download
 		if err := j.puller().prefetch(ctx); err != nil {
 			return fmt.Errorf("pulling the images: %w", err)
 		}
@@ -32,7 +32,7 @@ func (j *job) takeSwitchPass(ctx context.Context, r *plan.Report) (err error) {
 
 // reuseOldData turns the data that a switchover has set aside into the copy of the next standby. It does so only if this
 // process has served the last pass: after a restart, the disk may hold something else, which stays as old data.
-func (j *job) reuseOldData(old []volumeops.Directory, r *plan.Report) error {
+func (j *job) reuseOldData(old []volumeops.Directory, r *volumes.StandbyReport) error {
 	v := j.View()
 	next := j.sb.Reversal(v)
 	served, wasServed := j.lastPasses.LoadAndDelete(j.sb.ID)
@@ -63,7 +63,7 @@ func (j *job) reportAdopted(ctx context.Context) {
 	if err != nil {
 		return // the first pass reports it
 	}
-	if stamp, err := c.Recover(); err == nil && !stamp.Taken.IsZero() && j.report(ctx, plan.Report{Copy: stamp}) {
+	if stamp, err := c.Recover(); err == nil && !stamp.Taken.IsZero() && j.report(ctx, volumes.StandbyReport{Copy: stamp}) {
 		ctxtime.Sleep(ctx, min(startTime, j.sb.Policy.Interval.Std()))
 	}
 }

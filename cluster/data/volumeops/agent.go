@@ -15,8 +15,8 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/data/restic"
 	"github.com/gitopsd/gitopsd/cluster/disk/volume"
-	"github.com/gitopsd/gitopsd/reconcile/backup/workflow"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 	"github.com/gitopsd/gitopsd/sync/plain/ctxtime"
 )
@@ -32,25 +32,25 @@ const (
 // job is this node's work in one phase of an operation.
 type job struct {
 	*service
-	op           workflow.Operation
+	op           volumes.Operation
 	bytes, total atomic.Int64
 	waiting      atomic.Pointer[string] // why the work makes no progress
-	snapshots    map[int]workflow.Snapshot
-	attempt      string                   // distinguishes this job's reports from those of an earlier agent
-	interrupted  bool                     // an earlier agent began the phase
-	sizes        map[string]workflow.Size // by volume key
-	verified     map[int]string           // see [workflow.Report.Verified]
+	snapshots    map[int]volumes.PartSnapshot
+	attempt      string                  // distinguishes this job's reports from those of an earlier agent
+	interrupted  bool                    // an earlier agent began the phase
+	sizes        map[string]volumes.Size // by volume key
+	verified     map[int]string          // see [workflow.Report.Verified]
 	// What the earlier parts have found out about the repository.
 	hasPinged, hasLostRepository bool
 }
 
 // runAgent keeps one job per operation.
 func (s *service) runAgent(ctx context.Context, _ control.State) error {
-	control.RunJobs(ctx, s.State, workflow.Operations, func(v *state.View) map[string]control.Job {
+	control.RunJobs(ctx, s.State, volumes.Operations, func(v *state.View) map[string]control.Job {
 		due := map[string]control.Job{}
-		for id, e := range workflow.Operations.All(v) {
+		for id, e := range volumes.Operations.All(v) {
 			if r, _ := e.Value.ReportOf(v, s.ID); !r.Done && slices.Contains(e.Value.Workers(), s.ID) {
-				due[id] = &job{service: s, op: e.Value, snapshots: map[int]workflow.Snapshot{}, attempt: api.NewRequestID()}
+				due[id] = &job{service: s, op: e.Value, snapshots: map[int]volumes.PartSnapshot{}, attempt: api.NewRequestID()}
 			}
 		}
 		return due
@@ -60,7 +60,7 @@ func (s *service) runAgent(ctx context.Context, _ control.State) error {
 
 // IsCurrent implements [control.Job].
 func (j *job) IsCurrent(v *state.View) bool {
-	e, _ := workflow.Operations.Get(v, j.op.ID)
+	e, _ := volumes.Operations.Get(v, j.op.ID)
 	return e.Value.Phase == j.op.Phase && e.Value.Since.Equal(j.op.Since)
 }
 
@@ -68,25 +68,25 @@ func (j *job) IsCurrent(v *state.View) bool {
 func (j *job) Run(ctx context.Context) {
 	// The first report proves that the replica is current, so that a node that replays its log
 	// repeats nothing. It also reveals a crash to the next agent.
-	if !j.report(ctx, workflow.Report{}) {
+	if !j.report(ctx, volumes.OperationReport{}) {
 		return
 	}
 	err := errors.New("the agent restarted")
-	isState := j.op.Parts[0].Replica == workflow.ClusterState // it stops no service
-	isRepeatable := j.op.IsDecided() || j.op.Phase == workflow.Reverting || isState || j.resumesPatch()
+	isState := j.op.Parts[0].Replica == volumes.ClusterState // it stops no service
+	isRepeatable := j.op.IsDecided() || j.op.Phase == volumes.Reverting || isState || j.resumesPatch()
 	if isRepeatable || !j.interrupted {
 		err = j.performWithProgress(ctx)
 	}
-	r := workflow.Report{Done: true, Snapshots: j.snapshots, Sizes: j.sizes, IsRefusal: errors.Is(err, errNoCheck)}
+	r := volumes.OperationReport{Done: true, Snapshots: j.snapshots, Sizes: j.sizes, IsRefusal: errors.Is(err, errNoCheck)}
 	r.Verified = j.verified
 	if err != nil && ctx.Err() == nil {
 		j.Logger.Warn("volume operation failed", "operation", j.op.ID, "phase", string(j.op.Phase), "err", err)
-		if j.op.Undoes != "" && j.op.Phase != workflow.Reverting { // the refusal becomes a part of the outcome
+		if j.op.Undoes != "" && j.op.Phase != volumes.Reverting { // the refusal becomes a part of the outcome
 			err = withoutFileName(err)
 		}
 		r.Error = fmt.Sprintf("%.1000s", err)
 		r.IsUnreachable = restic.IsUnreachable(err)
-		r.Done = j.op.Phase != workflow.Reverting // no service may start on half-swapped data
+		r.Done = j.op.Phase != volumes.Reverting // no service may start on half-swapped data
 	}
 	if j.report(ctx, r) && !r.Done {
 		ctxtime.Sleep(ctx, revertRetry)
@@ -95,14 +95,14 @@ func (j *job) Run(ctx context.Context) {
 
 // resumesPatch reports whether the phase changes directories of the user, which continues after an interruption.
 func (j *job) resumesPatch() bool {
-	isForeign := func(p workflow.Part) bool { return len(p.HostPaths) > 0 || p.DataRoot != "" }
-	return j.op.Phase == workflow.Swapping && slices.ContainsFunc(j.op.Parts, isForeign)
+	isForeign := func(p volumes.Part) bool { return len(p.HostPaths) > 0 || p.DataRoot != "" }
+	return j.op.Phase == volumes.Swapping && slices.ContainsFunc(j.op.Parts, isForeign)
 }
 
 // report commits a report and waits until the replica has it. It returns false if the phase is over.
-func (j *job) report(ctx context.Context, r workflow.Report) bool {
+func (j *job) report(ctx context.Context, r volumes.OperationReport) bool {
 	r.Phase, r.Attempt = j.op.Phase, j.attempt
-	reports := workflow.Reports.OnNode(j.ID)
+	reports := volumes.OperationReports.OnNode(j.ID)
 	for ; ctx.Err() == nil; ctxtime.Sleep(ctx, reportRetry) {
 		v := j.View()
 		last, begun := j.op.ReportOf(v, j.ID)
@@ -110,7 +110,7 @@ func (j *job) report(ctx context.Context, r workflow.Report) bool {
 			return false
 		}
 		j.interrupted = j.interrupted || (begun && last.Attempt != j.attempt)
-		if j.op.Phase == workflow.Reverting && !r.Done { // the cause stands until an attempt succeeds
+		if j.op.Phase == volumes.Reverting && !r.Done { // the cause stands until an attempt succeeds
 			r.Error = cmp.Or(r.Error, last.Error)
 		}
 		old, _ := reports.Get(v, j.op.ID)
@@ -150,7 +150,7 @@ func (j *job) Write(p []byte) (int, error) {
 func (j *job) performWithProgress(ctx context.Context) error {
 	result := make(chan error)
 	go func() {
-		if j.op.Phase == workflow.Snapshotting && j.Worker != nil {
+		if j.op.Phase == volumes.Snapshotting && j.Worker != nil {
 			result <- j.Worker.WhileStopped(ctx, j.op.ID, j.perform)
 		} else {
 			result <- j.perform(ctx)
@@ -158,12 +158,12 @@ func (j *job) performWithProgress(ctx context.Context) error {
 	}()
 	ticker := time.NewTicker(progressInterval)
 	defer ticker.Stop()
-	for reported := (workflow.Report{}); ; {
+	for reported := (volumes.OperationReport{}); ; {
 		select {
 		case err := <-result:
 			return err
 		case <-ticker.C:
-			r := workflow.Report{Bytes: j.bytes.Load(), Total: j.total.Load()}
+			r := volumes.OperationReport{Bytes: j.bytes.Load(), Total: j.total.Load()}
 			if cause := j.waiting.Load(); cause != nil {
 				r.Waiting = *cause
 			}
@@ -185,7 +185,7 @@ func (j *job) perform(ctx context.Context) (err error) {
 	if err := cmp.Or(j.checkDisks(), j.checkNeeds(ctx)); err != nil {
 		return err
 	}
-	if j.op.Phase == workflow.Swapping { // a refusal must come before the first change
+	if j.op.Phase == volumes.Swapping { // a refusal must come before the first change
 		for i, part := range j.ownParts() {
 			save := func(p *place) error {
 				if err := j.saveChanges(ctx, p); err != nil {
@@ -210,8 +210,8 @@ func (j *job) perform(ctx context.Context) (err error) {
 }
 
 // ownParts yields the parts in which this node has a share, with their indexes.
-func (j *job) ownParts() iter.Seq2[int, workflow.Part] {
-	return func(yield func(int, workflow.Part) bool) {
+func (j *job) ownParts() iter.Seq2[int, volumes.Part] {
+	return func(yield func(int, volumes.Part) bool) {
 		for i, part := range j.op.Parts {
 			if isOwn := part.Node == j.ID || j.op.To == j.ID; isOwn && !yield(i, part) {
 				return
@@ -220,37 +220,37 @@ func (j *job) ownParts() iter.Seq2[int, workflow.Part] {
 	}
 }
 
-func (j *job) performPart(ctx context.Context, index int, part workflow.Part) (err error) {
+func (j *job) performPart(ctx context.Context, index int, part volumes.Part) (err error) {
 	switch kind, phase := j.op.Kind, j.op.Phase; {
-	case phase == workflow.Discarding:
+	case phase == volumes.Discarding:
 		return j.eachPlace(part, j.discardOldData)
-	case phase == workflow.Cleaning:
+	case phase == volumes.Cleaning:
 		return j.clean(ctx, part)
-	case phase == workflow.Swapping:
+	case phase == volumes.Swapping:
 		if err := j.swapValues(ctx, index, part); err != nil {
 			return err
 		}
 		return j.eachPlace(part, func(p *place) error { return j.swap(ctx, p) })
-	case phase == workflow.Reverting:
+	case phase == volumes.Reverting:
 		err = j.eachPlace(part, func(p *place) error { return j.revert(ctx, p) })
 		valuesErr := j.revertValues(ctx, index)
 		return errors.Join(err, valuesErr)
-	case phase == workflow.Measuring:
+	case phase == volumes.Measuring:
 		return j.measurePart(ctx, part)
-	case phase == workflow.Loading:
+	case phase == volumes.Loading:
 		return j.load(ctx, part)
-	case kind == workflow.Backup:
+	case kind == volumes.Backup:
 		j.snapshots[index], err = j.backUp(ctx, index, part)
 		return err
 	case j.op.Rehearse:
 		return j.rehearseSnapshot(ctx, index, part)
 	case j.op.Extract != "":
 		j.snapshots[index], err = j.extract(ctx, part)
-	case kind == workflow.Verify:
+	case kind == volumes.Verify:
 		return j.readSnapshot(ctx, index, part)
 	case part.Copy != "":
 		j.snapshots[index], err = j.stageCopy(ctx, part)
-	case kind == workflow.Restore:
+	case kind == volumes.Restore:
 		j.snapshots[index], err = j.stage(ctx, index, part)
 	default:
 		err = j.receive(ctx, part)
@@ -262,17 +262,17 @@ func (j *job) performPart(ctx context.Context, index int, part workflow.Part) (e
 	return err
 }
 
-func (j *job) clean(ctx context.Context, part workflow.Part) error {
+func (j *job) clean(ctx context.Context, part volumes.Part) error {
 	switch kind := j.op.Kind; {
-	case kind == workflow.Backup:
+	case kind == volumes.Backup:
 		dropErr := j.dropHeadStart(part)
 		expireErr := j.expire(ctx, part)
 		return errors.Join(dropErr, expireErr)
-	case kind == workflow.Move:
+	case kind == volumes.Move:
 		finishErr := j.eachPlace(part, func(p *place) error { return j.finishMove(ctx, p) })
 		listErr := j.listOldData(ctx, part)
 		return errors.Join(finishErr, listErr)
-	case kind == workflow.Restore:
+	case kind == volumes.Restore:
 		finishErr := j.finishRestore(ctx, part)
 		listErr := j.listOldData(ctx, part)
 		return errors.Join(finishErr, listErr)
@@ -287,7 +287,7 @@ func (j *job) clean(ctx context.Context, part workflow.Part) error {
 
 // firstPlace returns the place whose work directory holds what belongs to a whole part, such as a dump.
 // For host paths, that is a directory under the data root.
-func (j *job) firstPlace(part workflow.Part) (*place, error) {
+func (j *job) firstPlace(part volumes.Part) (*place, error) {
 	if part.InPlace || part.HostPaths[part.Outermost()[0].Name] != "" {
 		name := fmt.Sprintf("%s-%.8s", j.op.ID, manifest.Hash(part.Service))
 		return &place{work: filepath.Join(j.cfg.DataRoot, volume.WorkDir, name)}, nil
@@ -296,7 +296,7 @@ func (j *job) firstPlace(part workflow.Part) (*place, error) {
 }
 
 // eachPlace calls f for the directories of a part, unless a dump is loaded into them in place.
-func (j *job) eachPlace(part workflow.Part, f func(*place) error) error {
+func (j *job) eachPlace(part volumes.Part, f func(*place) error) error {
 	if part.InPlace {
 		return nil
 	}

@@ -22,6 +22,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/backup/workflow"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -39,7 +40,7 @@ const (
 )
 
 // describe returns the metadata of a part's snapshot.
-func (j *job) describe(part workflow.Part) api.Snapshot {
+func (j *job) describe(part volumes.Part) api.Snapshot {
 	cluster, _ := j.View().Clusters.Get("cluster")
 	self, _ := j.View().Nodes.Get(j.ID)
 	return api.Snapshot{
@@ -64,12 +65,12 @@ func (j *job) describe(part workflow.Part) api.Snapshot {
 // checkDisks fails a backup before its stop if a disk is missing. It would save an empty mount point, or stop a service
 // that cannot start again.
 func (j *job) checkDisks() error {
-	isBeforeStop := j.op.Phase == workflow.Preparing || j.op.Phase == workflow.Snapshotting && j.op.Cold
-	if j.op.Kind != workflow.Backup || !isBeforeStop || j.op.Trigger == workflow.Update { // that may bring the new path
+	isBeforeStop := j.op.Phase == volumes.Preparing || j.op.Phase == volumes.Snapshotting && j.op.Cold
+	if j.op.Kind != volumes.Backup || !isBeforeStop || j.op.Trigger == volumes.Update { // that may bring the new path
 		return nil
 	}
 	v := j.View()
-	for _, key := range j.op.AffectedServices(v, j.ID) {
+	for _, key := range workflow.AffectedServices(v, &j.op, j.ID) {
 		svc, _ := v.Services.Get(key)
 		if err := j.Worker.CheckHostPaths(v.ServiceSpec(svc.Value.Target)); err != nil {
 			return fmt.Errorf("%s: %w", key, err)
@@ -80,15 +81,15 @@ func (j *job) checkDisks() error {
 
 // backUp takes a snapshot. Before a stop, it uploads the live data, which proves that the repository
 // works and leaves only the difference to upload during the stop.
-func (j *job) backUp(ctx context.Context, index int, part workflow.Part) (taken workflow.Snapshot, err error) {
-	stopped, early := part.Policy.Consistency == manifest.ConsistencyStopped, j.op.Phase == workflow.Preparing
-	isUploading := j.op.Phase == workflow.Uploading
+func (j *job) backUp(ctx context.Context, index int, part volumes.Part) (taken volumes.PartSnapshot, err error) {
+	stopped, early := part.Policy.Consistency == manifest.ConsistencyStopped, j.op.Phase == volumes.Preparing
+	isUploading := j.op.Phase == volumes.Uploading
 	if early && !stopped || isUploading && !part.Snapshot.IsPending {
 		return part.Snapshot, nil
 	}
 	s := j.describe(part)
 	places, err := j.addPaths(&s, part)
-	if err != nil || (len(s.Volumes) == 0 && part.Replica != workflow.ClusterState) {
+	if err != nil || (len(s.Volumes) == 0 && part.Replica != volumes.ClusterState) {
 		return taken, err
 	}
 	repo, err := j.openRepository(ctx, part.Policy.Repository)
@@ -107,7 +108,7 @@ func (j *job) backUp(ctx context.Context, index int, part workflow.Part) (taken 
 }
 
 func (j *job) prepareStop(
-	ctx context.Context, repo *restic.Repository, s *api.Snapshot, part workflow.Part, places []*place,
+	ctx context.Context, repo *restic.Repository, s *api.Snapshot, part volumes.Part, places []*place,
 ) (err error) {
 	s.Trigger, s.Consistency = workflow.Preupload, manifest.ConsistencyLive
 	if j.hasShortStop(part) {
@@ -122,11 +123,11 @@ func (j *job) prepareStop(
 }
 
 func (j *job) takeSnapshot(
-	ctx context.Context, repo *restic.Repository, s *api.Snapshot, part workflow.Part, places []*place,
-) (taken workflow.Snapshot, err error) {
-	isUploading := j.op.Phase == workflow.Uploading
+	ctx context.Context, repo *restic.Repository, s *api.Snapshot, part volumes.Part, places []*place,
+) (taken volumes.PartSnapshot, err error) {
+	isUploading := j.op.Phase == volumes.Uploading
 	// A hold also keeps a service from starting. That of a final snapshot ends when the service returns to Git.
-	isHeld := len(j.op.Stopped) > 0 || (!j.op.HeldAt.IsZero() && j.op.Trigger != workflow.Prune)
+	isHeld := len(j.op.Stopped) > 0 || (!j.op.HeldAt.IsZero() && j.op.Trigger != volumes.Prune)
 	if isHeld && !isUploading {
 		repo.LockWait, repo.StallLimit = stoppedLockWait, stoppedStallLimit
 	}
@@ -135,7 +136,7 @@ func (j *job) takeSnapshot(
 	isPending := false
 	dump := s.Consistency == manifest.ConsistencyDump
 	switch {
-	case part.Replica == workflow.ClusterState:
+	case part.Replica == volumes.ClusterState:
 		err = j.backUpStream(ctx, repo, s, stateFile, func(ctx context.Context, w *spool) error {
 			return j.writeState(ctx, repo, w)
 		})
@@ -162,11 +163,11 @@ func (j *job) takeSnapshot(
 		forgetErr := repo.Forget(ctx, []string{s.ID}, false)
 		err = errors.Join(err, forgetErr)
 	}
-	return workflow.Snapshot{ID: s.ID, Time: s.Time, Bytes: s.Bytes, Dump: dump, Suspect: s.Suspect, IsPending: isPending}, err
+	return volumes.PartSnapshot{ID: s.ID, Time: s.Time, Bytes: s.Bytes, Dump: dump, Suspect: s.Suspect, IsPending: isPending}, err
 }
 
 // checkFiles returns why a snapshot of a part's files may not restore its data, or "".
-func (j *job) checkFiles(part workflow.Part, found survey) string {
+func (j *job) checkFiles(part volumes.Part, found survey) string {
 	switch {
 	case part.FormerPath != "":
 		return fmt.Sprintf("it lacks what the service writes to %.200s, where its data is no longer mounted; "+
@@ -217,7 +218,7 @@ func (j *job) backUpFiles(ctx context.Context, repo *restic.Repository, s *api.S
 
 // addPaths lists the part's volumes, and returns the places of the outermost ones. One that no task has created yet
 // blocks no update or deletion.
-func (j *job) addPaths(s *api.Snapshot, part workflow.Part) (places []*place, err error) {
+func (j *job) addPaths(s *api.Snapshot, part volumes.Part) (places []*place, err error) {
 	s.LeftOut = map[string][]string{}
 	for _, vol := range part.Volumes {
 		name := api.SnapshotVolumeName(vol)
@@ -241,7 +242,7 @@ func (j *job) addPaths(s *api.Snapshot, part workflow.Part) (places []*place, er
 				s.LeftOut[name] = p.leftOut
 				places = append(places, p)
 			}
-		case j.op.Trigger != workflow.Update && j.op.Trigger != workflow.Prune:
+		case j.op.Trigger != volumes.Update && j.op.Trigger != volumes.Prune:
 			return nil, fmt.Errorf("volume %s: %s does not exist; check that the service has started", vol.Name, p.outside(p.path))
 		}
 	}
@@ -292,7 +293,7 @@ func (j *job) writeState(ctx context.Context, repo *restic.Repository, w io.Writ
 }
 
 // exec runs the dump or restore command in the task that has the part's data.
-func (j *job) exec(ctx context.Context, part workflow.Part, purpose string, req runtime.ExecRequest) error {
+func (j *job) exec(ctx context.Context, part volumes.Part, purpose string, req runtime.ExecRequest) error {
 	task := part.ReadyTask(j.View(), j.op.Stack)
 	if task == nil {
 		return fmt.Errorf("%s has no healthy task to run the %s command in", state.ServiceKey(j.op.Stack, part.Service),
@@ -348,7 +349,7 @@ func (t *tail) String() string {
 
 // expire deletes temporary and expired snapshots, but only after a successful backup. One that seems to lack the
 // data must not displace good ones.
-func (j *job) expire(ctx context.Context, part workflow.Part) error {
+func (j *job) expire(ctx context.Context, part volumes.Part) error {
 	policy, succeeded := part.Policy, j.op.Error == "" && part.Snapshot.ID != ""
 	hasRules := policy.KeepLast > 0 || policy.KeepWithin > 0
 	preuploaded := policy.Consistency == manifest.ConsistencyStopped && !j.op.Cold

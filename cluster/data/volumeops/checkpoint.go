@@ -23,8 +23,11 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/disk/volume"
 	"github.com/gitopsd/gitopsd/reconcile/backup/workflow"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
+	"github.com/gitopsd/gitopsd/reconcile/operate/checkpoint"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
+	"github.com/gitopsd/gitopsd/reconcile/volumes/coverage"
 	"github.com/gitopsd/gitopsd/reconcile/volumes/migration"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -75,7 +78,7 @@ func newKeeper(s *service) *keeper {
 
 // draft is an unfinished checkpoint of one volume.
 type draft struct {
-	workflow.CheckpointTarget
+	checkpoint.Target
 	place  *place
 	data   string // the path of the copy within [withPlaces]
 	mirror filetree.Mirror
@@ -107,7 +110,7 @@ func (k *keeper) requestFor(task state.Task, digests map[string]string) api.Chec
 	if known, ok := k.requests.LoadAndDelete(task.ID); ok {
 		return known.(api.CheckpointRequest)
 	}
-	if request, isDue := workflow.CheckpointFor(k.View(), task, digests); isDue {
+	if request, isDue := checkpoint.RequestFor(k.View(), task, digests); isDue {
 		return request
 	}
 	return api.CheckpointRequest{}
@@ -135,7 +138,7 @@ func (k *keeper) askNodes(ctx context.Context, request api.CheckpointRequest, li
 	v := k.View()
 	request.Index = v.Index
 	nodes := map[string]bool{}
-	for _, target := range workflow.CheckpointTargets(v, request) {
+	for _, target := range checkpoint.Targets(v, request) {
 		nodes[target.Volume.Node] = true
 	}
 	local := func() (struct{}, error) { return struct{}{}, k.checkpoint(ctx, request) }
@@ -164,7 +167,7 @@ func (k *keeper) checkpoint(ctx context.Context, request api.CheckpointRequest) 
 	defer k.lockOf(stack).Unlock()
 	var drafts []*draft
 	isFirst := !request.IsInterim
-	targets := workflow.CheckpointTargets(k.View(), request)
+	targets := checkpoint.Targets(k.View(), request)
 	k.dropSuperseded(stack, targets)
 	for _, target := range targets {
 		e, err := k.store.Load(target.ID, target.Volume)
@@ -240,12 +243,12 @@ func (k *keeper) commit(ctx context.Context, drafts []*draft) (err error) {
 }
 
 // draftOf returns the draft of a target. A new one takes over from the volume's entry, or fails if that is unreadable.
-func (k *keeper) draftOf(target workflow.CheckpointTarget, earlier checkpointindex.Entry, unreadable error) *draft {
-	stored, exists := k.drafts.LoadOrStore(checkpointindex.Name(&target.Copy), &draft{CheckpointTarget: target})
+func (k *keeper) draftOf(target checkpoint.Target, earlier checkpointindex.Entry, unreadable error) *draft {
+	stored, exists := k.drafts.LoadOrStore(checkpointindex.Name(&target.Copy), &draft{Target: target})
 	d := stored.(*draft)
 	if exists { // another task may have begun it
 		target.Path, target.Skipped, target.LeftOut, target.Bytes = d.Path, d.Skipped, d.LeftOut, d.Bytes
-		d.CheckpointTarget = target
+		d.Target = target
 		return d
 	}
 	d.deaths = earlier.Attempts
@@ -264,7 +267,7 @@ func (k *keeper) copyFirst(ctx context.Context, d *draft) {
 	d.hasBegun = true
 	d.Part.Copy = d.ID
 	var err error
-	if d.place, err = k.locateIn(&workflow.Operation{ID: d.ID, Stack: d.Stack}, d.Part, d.Volume); err == nil {
+	if d.place, err = k.locateIn(&volumes.Operation{ID: d.ID, Stack: d.Stack}, d.Part, d.Volume); err == nil {
 		err = k.begin(ctx, d)
 	}
 	d.fail(err)
@@ -275,7 +278,7 @@ func (k *keeper) copyFirst(ctx context.Context, d *draft) {
 }
 
 // dropSuperseded deletes the checkpoints that a new one supersedes, so that it can use their space.
-func (k *keeper) dropSuperseded(stack string, targets []workflow.CheckpointTarget) {
+func (k *keeper) dropSuperseded(stack string, targets []checkpoint.Target) {
 	v := k.View()
 	all := state.CopiesOf(v, stack)
 	for _, target := range targets {
@@ -287,7 +290,7 @@ func (k *keeper) dropSuperseded(stack string, targets []workflow.CheckpointTarge
 			all = slices.Insert(all, 0, target.Copy)
 		}
 	}
-	superseded := workflow.SupersededCheckpoints(all)
+	superseded := checkpoint.SupersededCheckpoints(all)
 	for _, e := range k.store.List() {
 		if superseded[e.ID] && !e.IsPartial && !isInUse(v, e.ID) {
 			k.remove(&e.Copy)
@@ -468,13 +471,13 @@ func UndoNotes(ctx context.Context, host feature.Host, b *manifest.Bundle, steps
 	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
 	defer cancel()
 	v := host.View()
-	return workflow.UndoNotes(v, b, steps, func(volumes []state.Volume) map[string]string {
+	return workflow.UndoNotes(v, b, steps, func(vols []state.Volume) map[string]string {
 		var selection api.VolumeSelection
 		nodes, obstacles := map[string]bool{}, map[string]string{}
-		for _, vol := range volumes {
+		for _, vol := range vols {
 			nodes[vol.Node] = true
-			obstacles[workflow.Key(vol)] = "could not be measured"
-			selection.Volumes = append(selection.Volumes, workflow.Key(vol))
+			obstacles[volumes.Key(vol)] = "could not be measured"
+			selection.Volumes = append(selection.Volumes, volumes.Key(vol))
 		}
 		local := func() (map[string]string, error) { return findObstacles(ctx, host, selection), nil }
 		// Without its caller, a plan that another node has forwarded may query further nodes.
@@ -522,8 +525,8 @@ func findObstacles(ctx context.Context, host feature.Host, selection api.VolumeS
 }
 
 func locateForSurvey(v *state.View, root string, vol state.Volume) (*place, error) {
-	part := workflow.CopyPart(v, &state.Copy{Stack: vol.Stack, Volume: vol})
-	mounted := func() []string { return workflow.MountedPaths(v, vol.Node) }
+	part := checkpoint.CopyPart(v, &state.Copy{Stack: vol.Stack, Volume: vol})
+	mounted := func() []string { return coverage.MountedPaths(v, vol.Node) }
 	if part.HostPaths[vol.Name] == "" {
 		p, err := locate(root, part.DataRoot, "", vol)
 		if err == nil {

@@ -8,7 +8,8 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/data/checkpointindex"
-	"github.com/gitopsd/gitopsd/reconcile/backup/workflow"
+	"github.com/gitopsd/gitopsd/cluster/data/volumestatus"
+	"github.com/gitopsd/gitopsd/reconcile/operate/checkpoint"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -39,7 +40,7 @@ func TestBusyDatabaseGetsNoCheckpoint(t *testing.T) {
 		s.duringPause = func(expire func()) { expire() }
 		bumpTo("2", appWithDB)(s)
 		s.expectDeployed(map[string]string{"shop_rows": "could not be copied in time"})
-		if _, plan, err := workflow.PlanRollback(s.View(), "shop", ""); err != nil || len(plan.Lacks) != 1 {
+		if _, plan, err := volumestatus.PlanRollback(s.View(), "shop", ""); err != nil || len(plan.Lacks) != 1 {
 			t.Errorf("a rollback would not need --partial: %+v, %v", plan, err)
 		}
 	})
@@ -126,7 +127,7 @@ func TestCheckpointThatWasOvertakenIsAGap(t *testing.T) {
 			must(t, store.Put(e))
 		}
 		s.startAgent("n1")
-		if all := state.CopiesOf(s.View(), "shop"); len(workflow.LackingParts(s.View(), all[0].ID)) != 1 {
+		if all := state.CopiesOf(s.View(), "shop"); len(checkpoint.LackingParts(s.View(), all[0].ID)) != 1 {
 			t.Errorf("a recovery would not need --partial: %+v", all)
 		}
 	})

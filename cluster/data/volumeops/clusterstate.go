@@ -11,8 +11,8 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/data/restic"
-	"github.com/gitopsd/gitopsd/reconcile/backup/workflow"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 )
 
 // FetchClusterState writes a repository's newest backup of the cluster state, which is still encrypted. A non-empty
@@ -41,7 +41,7 @@ func FetchClusterState(ctx context.Context, spec api.RepositorySpec, id string, 
 func selectClusterState(all []api.Snapshot, prefix string) (id string, err error) {
 	newest := map[string]api.Snapshot{}
 	for _, s := range all {
-		if s.Replica == workflow.ClusterState && strings.HasPrefix(s.ID, prefix) {
+		if s.Replica == volumes.ClusterState && strings.HasPrefix(s.ID, prefix) {
 			newest[s.Cluster] = s
 			id = s.ID
 		}

@@ -4,15 +4,15 @@ import (
 	"testing"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/reconcile/backup/workflow"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 )
 
 func TestClusterStateIsNotGuessed(t *testing.T) {
 	all := []api.Snapshot{
-		{ID: "a1", Cluster: "eu", Replica: workflow.ClusterState},
-		{ID: "a2", Cluster: "eu", Replica: workflow.ClusterState},
+		{ID: "a1", Cluster: "eu", Replica: volumes.ClusterState},
+		{ID: "a2", Cluster: "eu", Replica: volumes.ClusterState},
 		{ID: "a3", Cluster: "eu"},
-		{ID: "b1", Cluster: "us", Replica: workflow.ClusterState},
+		{ID: "b1", Cluster: "us", Replica: volumes.ClusterState},
 	}
 	for _, c := range []struct {
 		count        int

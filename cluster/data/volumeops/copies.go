@@ -15,7 +15,9 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/disk/filetree"
 	"github.com/gitopsd/gitopsd/cluster/disk/volume"
 	"github.com/gitopsd/gitopsd/reconcile/backup/workflow"
+	"github.com/gitopsd/gitopsd/reconcile/operate/checkpoint"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -92,7 +94,7 @@ func unreportedCheckpoints(v *state.View, node string, all []checkpointindex.Ent
 }
 
 // stageCopy prepares the restore of a copy, which a failure does not use up.
-func (j *job) stageCopy(ctx context.Context, part workflow.Part) (workflow.Snapshot, error) {
+func (j *job) stageCopy(ctx context.Context, part volumes.Part) (volumes.PartSnapshot, error) {
 	staged := part.Snapshot
 	err := j.eachPlace(part, func(p *place) error {
 		j.keeper.lockOf(j.op.Stack).Lock() // a new checkpoint may displace this one
@@ -131,7 +133,7 @@ func (j *job) stageCopy(ctx context.Context, part workflow.Part) (workflow.Snaps
 
 // listOldData makes a copy of the data that a restore or move has replaced. What a lost node had is not listed: it may
 // have the only record of acknowledged writes, and stays until it is discarded.
-func (j *job) listOldData(ctx context.Context, part workflow.Part) error {
+func (j *job) listOldData(ctx context.Context, part volumes.Part) error {
 	keepsOldData := (j.op.To == j.ID) == (part.Destinations != nil) // a host path replaces its outdated original
 	isReverted := j.op.Error != "" && !j.op.IsAbandoned
 	if j.View().Format < state.CopiesFormat || isReverted || len(j.op.Lost) > 0 || !keepsOldData {
@@ -155,7 +157,7 @@ func (j *job) listOldData(ctx context.Context, part workflow.Part) error {
 		}
 		_ = p.load(gapsName, &c.LeftOut) // only a patch has them
 		c.LeftOut = append(c.LeftOut, p.leftOut...)
-		if j.op.Kind == workflow.Move {
+		if j.op.Kind == volumes.Move {
 			c.Kind = state.CopyMoved
 		}
 		hasData, err := isPresent(c.Path)
@@ -190,7 +192,7 @@ func (j *job) localVolume(p *place) state.Volume {
 }
 
 // markRestored keeps a later rollback from restoring a copy again. After a failed update, its data is of no further use.
-func (j *job) markRestored(part workflow.Part, vol state.Volume) error {
+func (j *job) markRestored(part volumes.Part, vol state.Volume) error {
 	e, err := j.keeper.store.Load(part.Copy, vol)
 	if e.ID == "" || j.op.IsAbandoned || e.Taken.After(part.Snapshot.Time) { // a retry may have taken it again
 		return err
@@ -247,7 +249,7 @@ func (s *service) listCopies(_ context.Context, r api.Reader, q api.StackQuery) 
 				ID: c.ID, Kind: c.Kind, Stack: c.Stack, Data: c.Volume.Name, Node: v.NodeName(c.Volume.Node),
 				Taken: c.Taken, Expires: c.Taken.Add(checkpointindex.Lifetime), Bytes: c.Bytes, Path: c.Path, Skipped: c.Skipped,
 				Images: slices.Compact(slices.Sorted(maps.Values(c.Images))), Returning: c.Wanted != c.Returned, Problem: c.Problem,
-				Warnings: workflow.RestoreWarnings(v, &c), FileList: fileListOf(&c),
+				Warnings: checkpoint.RestoreWarnings(v, &c), FileList: fileListOf(&c),
 			})
 		}
 	}
@@ -262,7 +264,7 @@ func (s *service) recoverCopy(ctx context.Context, r feature.Request, ref api.Co
 	if selected[0].Kind == state.CopyContainer {
 		return s.requestFiles(ctx, r, selected[0])
 	}
-	if lacks := workflow.LackingParts(s.View(), ref.ID); len(lacks) > 0 && ref.Data == "" && !ref.Partial {
+	if lacks := checkpoint.LackingParts(s.View(), ref.ID); len(lacks) > 0 && ref.Data == "" && !ref.Partial {
 		return api.Result{}, api.PartialRestoreError(lacks)
 	}
 	op, records, err := workflow.PlanCopyRestore(s.View(), selected)
@@ -272,7 +274,7 @@ func (s *service) recoverCopy(ctx context.Context, r feature.Request, ref api.Co
 	op.ID = api.VolumeOperationID(r.ID)
 	op.Actor = r.Actor
 	return s.enqueue(ctx, r, op.Kind, op.Stack, op.Summary(s.View()),
-		append(records, workflow.Create(op, s.Now()))...)
+		append(records, volumes.CreateOperation(op, s.Now()))...)
 }
 
 func (s *service) discardCopy(ctx context.Context, r feature.Request, ref api.CopyRef) (api.Result, error) {

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
-	"github.com/gitopsd/gitopsd/reconcile/backup/workflow"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 )
 
 func TestEjectedStackIsNotSavedRestoredOrMoved(t *testing.T) {
@@ -15,8 +15,8 @@ func TestEjectedStackIsNotSavedRestoredOrMoved(t *testing.T) {
 	if _, err := log.Try(time.Time{}, []state.Item{{hold}}); err != nil {
 		t.Fatal(err)
 	}
-	for kind, isRefused := range map[workflow.Kind]bool{
-		workflow.Backup: true, workflow.Restore: true, workflow.Move: true, workflow.Verify: false,
+	for kind, isRefused := range map[volumes.OperationKind]bool{
+		volumes.Backup: true, volumes.Restore: true, volumes.Move: true, volumes.Verify: false,
 	} {
 		if err := checkNotEjected(log.View(), kind, "shop"); (err != nil) != isRefused {
 			t.Errorf("%s of the ejected stack: %v", kind, err)

@@ -12,8 +12,9 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/data/checkpointindex"
 	"github.com/gitopsd/gitopsd/cluster/disk/filetree"
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
-	"github.com/gitopsd/gitopsd/reconcile/backup/workflow"
+	"github.com/gitopsd/gitopsd/reconcile/operate/checkpoint"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 )
 
 // This file deletes copies. The parts of a checkpoint go together.
@@ -47,7 +48,7 @@ func (k *keeper) runSweeper(ctx context.Context, _ control.State) error {
 // sweep deletes the copies that are discarded, abandoned, expired or superseded, and makes room on disks that are full.
 func (k *keeper) sweep(v *state.View) (events []state.Event) {
 	all := k.store.List()
-	obsolete := workflow.SupersededCheckpoints(state.CopiesOf(v, ""))
+	obsolete := checkpoint.SupersededCheckpoints(state.CopiesOf(v, ""))
 	for i, listed := range all {
 		if !k.lockOf(listed.Stack).TryLock() { // a checkpoint is being taken
 			continue
@@ -67,7 +68,7 @@ func (k *keeper) sweep(v *state.View) (events []state.Event) {
 			events = append(events, k.evict(v, &listed.Copy)...)
 		}
 	}
-	isUnneeded := func(c *state.Copy) bool { return workflow.IsSpareCheckpoint(v, c) }
+	isUnneeded := func(c *state.Copy) bool { return checkpoint.IsSpareCheckpoint(v, c) }
 	isCheckpoint := func(c *state.Copy) bool { return c.Kind == state.CopyCheckpoint }
 	isAtReserve := func(dir string) bool { return errors.Is(checkSpace(dir, 0), syscall.ENOSPC) }
 	lacksRoom := func(e checkpointindex.Entry) bool {
@@ -91,7 +92,7 @@ func isAlmostFull(dir string) bool {
 func (k *keeper) FreeSpace(ctx context.Context, dir string) bool {
 	v := k.View()
 	size, before, err := diskSpace(dir)
-	isUnneeded := func(c *state.Copy) bool { return workflow.IsSpareCheckpoint(v, c) }
+	isUnneeded := func(c *state.Copy) bool { return checkpoint.IsSpareCheckpoint(v, c) }
 	events := k.makeRoom(v, isUnneeded, func(home string) bool {
 		own, free, homeErr := diskSpace(home)
 		isSameDisk := deviceOf(home) == deviceOf(dir) || own == size && free == before // as for btrfs subvolumes
@@ -152,15 +153,15 @@ func (k *keeper) isOver(v *state.View, e *checkpointindex.Entry) bool {
 	record, _ := state.Copies.OnNode(k.ID).Get(v, checkpointindex.Name(&e.Copy))
 	// Both clocks must agree, because either may jump: the node's when it is set, and the log's in another cluster.
 	hasExpired := time.Since(e.Taken) > checkpointindex.Lifetime && k.Now().Log.Sub(e.Created).Abs() > checkpointindex.Lifetime
-	isNeeded := func() bool { return e.Kind == state.CopyCheckpoint && !workflow.IsSpareCheckpoint(v, &e.Copy) }
+	isNeeded := func() bool { return e.Kind == state.CopyCheckpoint && !checkpoint.IsSpareCheckpoint(v, &e.Copy) }
 	return record.Value.IsDiscarded || hasExpired && !isNeeded()
 }
 
 // isInUse reports whether an operation is restoring a copy, or has not finished setting it aside.
 func isInUse(v *state.View, id string) bool {
-	return slices.ContainsFunc(workflow.All(v), func(e state.Entry[workflow.Operation]) bool {
+	return slices.ContainsFunc(volumes.AllOperations(v), func(e state.Entry[volumes.Operation]) bool {
 		op := &e.Value
-		isSource := slices.ContainsFunc(op.Parts, func(p workflow.Part) bool { return p.Copy == id })
-		return isSource && !op.IsDecided() || op.ID == id && op.Phase == workflow.Cleaning
+		isSource := slices.ContainsFunc(op.Parts, func(p volumes.Part) bool { return p.Copy == id })
+		return isSource && !op.IsDecided() || op.ID == id && op.Phase == volumes.Cleaning
 	})
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/disk/hostpath"
 	"github.com/gitopsd/gitopsd/cluster/disk/treepatch"
 	"github.com/gitopsd/gitopsd/reconcile/backup/workflow"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -30,7 +31,7 @@ func (s *service) startExtraction(ctx context.Context, r feature.Request, in api
 	return s.start(ctx, r, op)
 }
 
-func (j *job) extract(ctx context.Context, part workflow.Part) (workflow.Snapshot, error) {
+func (j *job) extract(ctx context.Context, part volumes.Part) (volumes.PartSnapshot, error) {
 	result := part.Snapshot
 	repo, s, err := j.openSnapshot(ctx, part)
 	if err != nil {

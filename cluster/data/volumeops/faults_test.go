@@ -20,9 +20,10 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
-	"github.com/gitopsd/gitopsd/reconcile/backup/workflow"
+	"github.com/gitopsd/gitopsd/cluster/data/volumestatus"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -273,7 +274,7 @@ func (s *testSite) restore() {
 	part := s.lastOperation().Parts[0]
 	use := api.SnapshotUse{Snapshot: part.Snapshot.ID, Service: part.Service}
 	for _, vol := range part.Volumes {
-		use.Volumes = append(use.Volumes, workflow.Key(vol))
+		use.Volumes = append(use.Volumes, volumes.Key(vol))
 	}
 	s.request(func(a *service, r feature.Request) (api.Result, error) {
 		return a.useSnapshots(s.Context(), r, api.SnapshotSelection{Items: []api.SnapshotUse{use}})
@@ -291,7 +292,7 @@ func (s *testSite) crashAfterCheckpoint() {
 }
 
 func (s *testSite) rollBackWithData() {
-	_, plan, err := workflow.PlanRollback(s.View(), "shop", "")
+	_, plan, err := volumestatus.PlanRollback(s.View(), "shop", "")
 	must(s.T, err)
 	s.request(func(a *service, r feature.Request) (api.Result, error) {
 		return a.startRollback(s.Context(), r, api.VolumeOperationRef{ID: plan.Backup})
@@ -420,7 +421,7 @@ func (s *testSite) expectTruth(f fault, reason string) {
 // expectWait checks an operation that keeps its services stopped. Only a lasting fault may cause that.
 func (s *testSite) expectWait(f fault) {
 	s.Helper()
-	notices := workflow.Notices(s.View(), s.Now())
+	notices := volumestatus.Notices(s.View(), s.Now())
 	at := slices.IndexFunc(notices, func(n api.Notice) bool { return n.ID == catalog.VolumeHolding })
 	if at < 0 || f != fullDisk {
 		s.Errorf("it waits, with the notices %v: %+v", notices, s.lastOperation())
@@ -479,7 +480,7 @@ func (s *testSite) expectWholeSnapshots() {
 			}
 		}
 		want := s.written[snapshot.Service]
-		if op.Kind == workflow.Restore {
+		if op.Kind == volumes.Restore {
 			want = s.saved[snapshot.Service]
 		}
 		if err != nil || got != want {
@@ -507,13 +508,13 @@ func (s *testSite) expectOutcome(f fault) {
 		return
 	}
 	want := s.written
-	if op.Kind == workflow.Restore && op.Error == "" {
+	if op.Kind == volumes.Restore && op.Error == "" {
 		want = s.saved
 		s.expectReplacedData()
 	}
 	for name := range s.started {
 		t, isRunning := running[name]
-		if !isRunning || op.Kind == workflow.Move && (t.Node == "n2") != (op.Error == "") {
+		if !isRunning || op.Kind == volumes.Move && (t.Node == "n2") != (op.Error == "") {
 			s.Errorf("%s does not run where it should: %+v, after %+v", name, st, op)
 			continue
 		}
@@ -549,7 +550,7 @@ func TestBackupSelectsAServiceByItsKey(t *testing.T) {
 		s.request(func(a *service, r feature.Request) (api.Result, error) {
 			return a.startBackup(s.Context(), r, api.VolumeSelection{Volumes: []string{"shop/app"}})
 		})
-		all := workflow.All(s.View())
+		all := volumes.AllOperations(s.View())
 		if len(all) != 1 || len(all[0].Value.Parts) != 1 || all[0].Value.Parts[0].Service != "app" {
 			t.Errorf("got %+v", all)
 		}

@@ -31,13 +31,14 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/fixtures/kit/scenario"
 	"github.com/gitopsd/gitopsd/reconcile/accept"
-	"github.com/gitopsd/gitopsd/reconcile/backup/workflow"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/decide"
+	"github.com/gitopsd/gitopsd/reconcile/operate/checkpoint"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/release/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -103,7 +104,7 @@ func newTestSite(t *testing.T, d *disk, policy *manifest.Backup, text string) *t
 	s.now.Store(&plan.Now{Log: start, Wall: start})
 	s.apply(state.Item{
 		state.Set("git", state.Source{Name: "git", Yes: true}), state.Set(secretPrefix+"nas", password),
-		workflow.Repositories.Set("nas", api.Repository{Name: "nas", URL: repositoryDir}),
+		volumes.Repositories.Set("nas", api.Repository{Name: "nas", URL: repositoryDir}),
 	})
 	s.addNode("n1", "10.1.0.0/20")
 	s.push("a", text)
@@ -205,7 +206,7 @@ func (l nodeLink) Propose(ctx context.Context, cmd state.Command) (state.Result,
 	}
 	res, err := l.testSite.Propose(ctx, cmd)
 	isFirst := l.reports.Add(1) == 1 // it repeats the last error
-	for _, e := range workflow.Reports.OnNode(l.id).All(l.View()) {
+	for _, e := range volumes.OperationReports.OnNode(l.id).All(l.View()) {
 		if end := l.endJob.Load(); end != nil && e.Value.Error != "" && !e.Value.Done && !isFirst {
 			(*end)() // the next tick stands in for the delay before its next attempt
 		}
@@ -241,7 +242,7 @@ func (s *testSite) request(handle func(*service, feature.Request) (api.Result, e
 		s.apply(w.Items...)
 		return api.Result{}, nil
 	}}
-	r.ID = fmt.Sprint("request", len(workflow.All(s.View())))
+	r.ID = fmt.Sprint("request", len(volumes.AllOperations(s.View())))
 	r.Stack = "shop"
 	_, err := handle(s.agents["n1"].service, r)
 	must(s.T, err)
@@ -253,11 +254,11 @@ func (s *testSite) status() status.StackStatus {
 }
 
 // lastOperation returns the zero value if there is none.
-func (s *testSite) lastOperation() workflow.Operation {
-	if all := workflow.All(s.View()); len(all) > 0 {
+func (s *testSite) lastOperation() volumes.Operation {
+	if all := volumes.AllOperations(s.View()); len(all) > 0 {
 		return all[len(all)-1].Value
 	}
-	return workflow.Operation{}
+	return volumes.Operation{}
 }
 
 // run reports whether the deployment and the operations have come to an end.
@@ -267,7 +268,7 @@ func (s *testSite) run() bool {
 		s.advance(5 * time.Second)
 		s.runJobs()
 		op := s.lastOperation()
-		if s.View().Index == before && s.status().Outcome.Kind != "" && (op.ID == "" || op.Phase == workflow.Done) {
+		if s.View().Index == before && s.status().Outcome.Kind != "" && (op.ID == "" || op.Phase == volumes.Done) {
 			return true
 		}
 	}
@@ -298,15 +299,15 @@ func (s *testSite) advance(elapsed time.Duration) {
 
 // runJobs gives each node its turn in each operation, as [service.runAgent] does.
 func (s *testSite) runJobs() {
-	for _, e := range workflow.All(s.View()) {
+	for _, e := range volumes.AllOperations(s.View()) {
 		op := e.Value
 		for _, node := range op.Workers() {
 			r, _ := op.ReportOf(s.View(), node)
-			if r.Done || op.Phase == workflow.Loading && op.Parts[0].ReadyTask(s.View(), op.Stack) == nil {
+			if r.Done || op.Phase == volumes.Loading && op.Parts[0].ReadyTask(s.View(), op.Stack) == nil {
 				continue
 			}
 			a := s.agents[node]
-			j := &job{service: a.service, op: op, snapshots: map[int]workflow.Snapshot{}, attempt: api.NewRequestID()}
+			j := &job{service: a.service, op: op, snapshots: map[int]volumes.PartSnapshot{}, attempt: api.NewRequestID()}
 			ctx, cancel := context.WithCancel(a.ctx)
 			s.endJob.Store(&cancel)
 			s.reports.Store(0)
@@ -399,7 +400,7 @@ func (s *testSite) beforeStart(t state.Task) bool {
 	for _, d := range k.drafts.Range {
 		drafts = append(drafts, d.(*draft))
 	}
-	if _, isDue := workflow.CheckpointFor(s.View(), t, nil); isDue {
+	if _, isDue := checkpoint.RequestFor(s.View(), t, nil); isDue {
 		s.saved[t.Service] = s.written[t.Service]
 	}
 	hasSurvived := s.callKeeper("final", t.Node, func(ctx context.Context, k *keeper) {
@@ -476,9 +477,9 @@ func (s *testSite) readData(t state.Task) {
 	case !s.started[t.Service]:
 		s.started[t.Service] = true
 		s.writeData(t)
-	case op.Phase == workflow.Loading:
+	case op.Phase == volumes.Loading:
 		return
-	case op.Kind == workflow.Restore && op.Error == "" && op.IsDecided():
+	case op.Kind == volumes.Restore && op.Error == "" && op.IsDecided():
 		s.expectData(t, s.saved[t.Service])
 	default:
 		s.expectData(t, s.written[t.Service])

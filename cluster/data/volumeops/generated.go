@@ -15,6 +15,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/data/restic"
 	"github.com/gitopsd/gitopsd/reconcile/backup/workflow"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 	"github.com/gitopsd/gitopsd/sync/plain/ctxtime"
 )
@@ -51,7 +52,7 @@ func (j *job) requestValues(ctx context.Context, step api.GeneratedStep) (res ap
 
 // saveValues stores the generated values that the snapshot s will need.
 func (j *job) saveValues(ctx context.Context, repo *restic.Repository, s *api.Snapshot, index int) error {
-	if !j.hasMemory() || s.Replica == workflow.ClusterState {
+	if !j.hasMemory() || s.Replica == volumes.ClusterState {
 		return nil
 	}
 	res, err := j.requestValues(ctx, api.GeneratedStep{Part: index})
@@ -85,7 +86,7 @@ func (j *job) expiredValues(
 			return nil, err
 		}
 		for _, values := range stored {
-			_, isRecent := workflow.Operations.Get(j.View(), values.Operation) // its snapshot may not have been listed
+			_, isRecent := volumes.Operations.Get(j.View(), values.Operation) // its snapshot may not have been listed
 			isNeeded := slices.ContainsFunc(remaining, func(s api.Snapshot) bool { return restic.BelongsTo(values, s) })
 			if owners[[3]string{values.Cluster, stack, values.Service}] && !isRecent && !isNeeded {
 				ids = append(ids, values.ID)
@@ -110,7 +111,7 @@ func (j *job) stageValues(ctx context.Context, repo *restic.Repository, s api.Sn
 
 // swapValues applies the staged values, and waits until the service would start with them. A dump cannot be loaded
 // without them, because the service initializes its empty volumes with the values that it starts with.
-func (j *job) swapValues(ctx context.Context, index int, part workflow.Part) error {
+func (j *job) swapValues(ctx context.Context, index int, part volumes.Part) error {
 	if !workflow.HasStagedValues(j.View(), j.op.ID) {
 		return nil
 	}
@@ -126,7 +127,7 @@ func (j *job) swapValues(ctx context.Context, index int, part workflow.Part) err
 	waiting, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	isDeployed := func(v *state.View) bool {
-		return v.Index >= res.Index && sealedvalues.HasDeployedMemory(v, j.op.Stack) && part.HasAppliedSpec(v, j.op.Stack)
+		return v.Index >= res.Index && sealedvalues.HasDeployedMemory(v, j.op.Stack) && workflow.HasAppliedSpec(v, part, j.op.Stack)
 	}
 	control.Until(waiting, j.State, func(v *state.View) bool { return isDeployed(v) || whyFrozen(v, j.op.Stack) != "" })
 	if v := j.View(); !isDeployed(v) {

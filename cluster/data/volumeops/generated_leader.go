@@ -11,6 +11,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control/sealedvalues"
 	"github.com/gitopsd/gitopsd/reconcile/backup/workflow"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -35,7 +36,7 @@ func (s *service) serveValues(ctx context.Context, _ api.Reader, step api.Genera
 // stepValues does what the phase of an operation calls for, if the node has the part.
 func (s *service) stepValues(ctx context.Context, node string, step api.GeneratedStep) (res api.GeneratedStepResult, err error) {
 	v := s.View()
-	e, _ := workflow.Operations.Get(v, step.Operation)
+	e, _ := volumes.Operations.Get(v, step.Operation)
 	op := &e.Value
 	if step.Part < 0 || step.Part >= len(op.Parts) || op.Parts[step.Part].Node != node || op.IsDecided() {
 		return res, api.Deniedf("", "this node has no such work in progress")
@@ -45,16 +46,16 @@ func (s *service) stepValues(ctx context.Context, node string, step api.Generate
 	if owner := sealedvalues.MemoryOwner(v, op.Stack); err != nil || owner != part.Source && owner != "" {
 		return res, err
 	}
-	switch isRestore := op.Kind == workflow.Restore; {
-	case op.Kind == workflow.Backup:
+	switch isRestore := op.Kind == volumes.Restore; {
+	case op.Kind == volumes.Backup:
 		if saved := memory.Save(part.Service); saved != nil {
 			res.Values, err = json.Marshal(saved)
 		}
-	case isRestore && op.Phase == workflow.Preparing && step.Snapshot != nil:
+	case isRestore && op.Phase == volumes.Preparing && step.Snapshot != nil:
 		res.Warning, err = s.stageEdits(ctx, op, part, memory, step)
-	case isRestore && op.Phase == workflow.Swapping:
+	case isRestore && op.Phase == volumes.Swapping:
 		err = s.queueEdits(ctx, op, part, doSuffix)
-	case isRestore && op.Phase == workflow.Reverting:
+	case isRestore && op.Phase == volumes.Reverting:
 		err = s.queueEdits(ctx, op, part, undoSuffix)
 	default:
 		err = api.Conflictf("operation %s is %s", op.ID, op.Phase)
@@ -65,7 +66,7 @@ func (s *service) stepValues(ctx context.Context, node string, step api.Generate
 
 // stageEdits stores what a restore must change, and returns a warning about the values that it cannot bring back.
 func (s *service) stageEdits(
-	ctx context.Context, op *workflow.Operation, part workflow.Part, memory *manifest.GeneratedMemory, step api.GeneratedStep,
+	ctx context.Context, op *volumes.Operation, part volumes.Part, memory *manifest.GeneratedMemory, step api.GeneratedStep,
 ) (warning string, err error) {
 	v, from := s.View(), step.Snapshot
 	cluster, _ := v.Clusters.Get("cluster")
@@ -117,7 +118,7 @@ func (s *service) stageEdits(
 }
 
 // queueEdits queues the staged edits of one kind, each once. An edit is undone only if it was queued.
-func (s *service) queueEdits(ctx context.Context, op *workflow.Operation, part workflow.Part, suffix string) error {
+func (s *service) queueEdits(ctx context.Context, op *volumes.Operation, part volumes.Part, suffix string) error {
 	v := s.View()
 	for name, e := range v.Secrets.Below(workflow.StagedValuesOf(op.ID)) {
 		base, isWanted := strings.CutSuffix(name, suffix)

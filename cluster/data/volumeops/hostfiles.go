@@ -7,8 +7,8 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/gitopsd/gitopsd/reconcile/backup/workflow"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 )
 
 // This file lists the host files that a restore sets aside. Their names may be private, so only their number leaves the
@@ -25,7 +25,7 @@ func fileListOf(c *state.Copy) string {
 }
 
 // listHostFiles writes the list of a place whose changes are saved, and adds its length to the report of a part.
-func (j *job) listHostFiles(index int, part workflow.Part, p *place) error {
+func (j *job) listHostFiles(index int, part volumes.Part, p *place) error {
 	if !p.isForeign {
 		return nil
 	}

@@ -11,11 +11,11 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/gitopsd/gitopsd/cluster/disk/hostpath"
 	"github.com/gitopsd/gitopsd/cluster/disk/volume"
 	"github.com/gitopsd/gitopsd/cluster/runtime"
-	"github.com/gitopsd/gitopsd/reconcile/backup/workflow"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
+	"github.com/gitopsd/gitopsd/reconcile/volumes/coverage"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -26,12 +26,12 @@ import (
 const viewsDir = "host"
 
 // locateIn returns the place of one of a part's volumes. It refuses a host path that the service may not write.
-func (s *service) locateIn(op *workflow.Operation, part workflow.Part, vol state.Volume) (p *place, err error) {
+func (s *service) locateIn(op *volumes.Operation, part volumes.Part, vol state.Volume) (p *place, err error) {
 	host := part.HostPaths[vol.Name]
 	if host != "" && op.To == s.ID {
 		host = part.Destinations[vol.Name]
 	}
-	mounted := func() []string { return workflow.MountedPaths(s.View(), s.ID) }
+	mounted := func() []string { return coverage.MountedPaths(s.View(), s.ID) }
 	if host == "" {
 		p, err = locate(s.cfg.DataRoot, part.DataRoot, op.ID, vol)
 		if err == nil && part.Copy != "" {
@@ -39,12 +39,12 @@ func (s *service) locateIn(op *workflow.Operation, part workflow.Part, vol state
 		}
 	} else {
 		resolve := s.Worker.ResolveHostPath
-		if op.Kind == workflow.Backup && len(part.Policy.Include) > 0 {
+		if op.Kind == volumes.Backup && len(part.Policy.Include) > 0 {
 			resolve = s.Worker.ResolveReadableHostPath
 		}
 		var real string
 		real, err = resolve(part.Source, op.Stack, part.Service, host)
-		if isOwnWork := op.Phase == workflow.Discarding && real != ""; err == nil || isOwnWork {
+		if isOwnWork := op.Phase == volumes.Discarding && real != ""; err == nil || isOwnWork {
 			p, err = locateHostPath(s.cfg.DataRoot, op.ID, vol, real, mounted)
 		}
 	}
@@ -52,7 +52,7 @@ func (s *service) locateIn(op *workflow.Operation, part workflow.Part, vol state
 		return nil, err
 	}
 	p.leftOut = part.LeftOut[vol.Name]
-	p.mounts = slices.DeleteFunc(p.mounts, func(rel string) bool { return hostpath.IsWithinAny(rel, p.leftOut) })
+	p.mounts = slices.DeleteFunc(p.mounts, func(rel string) bool { return volumes.IsWithinAny(rel, p.leftOut) })
 	p.leftOut = slices.Concat(p.leftOut, p.mounts)
 	return p, nil
 }
@@ -139,7 +139,7 @@ func locateHostPath(nodeRoot, operation string, vol state.Volume, real string, m
 	p.findWork(workIn(top), workIn(beside))
 	slices.Sort(mounts)
 	for _, mount := range mounts {
-		if rel, isInside := hostpath.Inside(mount, real); isInside && !hostpath.IsWithinAny(rel, p.mounts) {
+		if rel, isInside := volumes.PathInside(mount, real); isInside && !volumes.IsWithinAny(rel, p.mounts) {
 			p.mounts = append(p.mounts, rel)
 		}
 	}

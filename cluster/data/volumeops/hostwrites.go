@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/gitopsd/gitopsd/cluster/disk/hostpath"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -74,7 +74,7 @@ func readHostWrites(events *os.File, dirs []string, found func(path string)) {
 func hostPathOf(fd int, dirs []string) string {
 	var open, named unix.Stat_t
 	path, err := os.Readlink(fmt.Sprint("/proc/self/fd/", fd))
-	if err != nil || !hostpath.IsWithinAny(path, dirs) || unix.Fstat(fd, &open) != nil || unix.Lstat(path, &named) != nil {
+	if err != nil || !volumes.IsWithinAny(path, dirs) || unix.Fstat(fd, &open) != nil || unix.Lstat(path, &named) != nil {
 		return ""
 	}
 	if open.Dev != named.Dev || open.Ino != named.Ino {

@@ -6,9 +6,9 @@ import (
 	"path/filepath"
 
 	"github.com/gitopsd/gitopsd/cluster/control"
-	"github.com/gitopsd/gitopsd/cluster/disk/hostpath"
-	"github.com/gitopsd/gitopsd/reconcile/backup/workflow"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
+	"github.com/gitopsd/gitopsd/reconcile/volumes/coverage"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -20,13 +20,13 @@ func (k *keeper) recordLinks(ctx context.Context, spec *manifest.Service, stack 
 	if v.Format < state.MachinesFormat {
 		return nil
 	}
-	links := workflow.HostLinks.OnNode(k.ID)
+	links := coverage.HostLinks.OnNode(k.ID)
 	var items []state.Item
-	for _, path := range workflow.HostPathsOf(v, stack, spec) {
+	for _, path := range coverage.HostPathsOf(v, stack, spec) {
 		real, err := filepath.EvalSymlinks(path)
 		stored, isStored := links.Get(v, path)
 		switch {
-		case err != nil || real == stored.Value || hostpath.IsUnsaved(real):
+		case err != nil || real == stored.Value || volumes.IsUnsavedPath(real):
 		case real != path:
 			items = append(items, state.Item{links.Set(path, real)})
 		case isStored:
@@ -59,12 +59,12 @@ func (k *keeper) runLinkSurvey(ctx context.Context, _ control.State) error {
 			if err := k.recordLinks(ctx, v.ServiceSpec(t.Spec), t.Stack); err != nil {
 				return err // as without a leader; the survey is repeated
 			}
-			for _, path := range workflow.HostPathsOf(v, t.Stack, v.ServiceSpec(t.Spec)) {
+			for _, path := range coverage.HostPathsOf(v, t.Stack, v.ServiceSpec(t.Spec)) {
 				used[path] = true
 			}
 		}
 	}
-	links := workflow.HostLinks.OnNode(k.ID)
+	links := coverage.HostLinks.OnNode(k.ID)
 	var unused []state.Item
 	for path, e := range links.All(v) {
 		if !used[path] {

@@ -19,6 +19,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/disk/volumeid"
 	"github.com/gitopsd/gitopsd/reconcile/backup/workflow"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -41,15 +42,15 @@ type sender struct {
 // sendVolume serves a pass to the destination of a move, and to nobody else.
 func (s *service) sendVolume(ctx context.Context, _ api.Reader, req api.VolumeCopyRequest, w io.Writer) error {
 	control.Await(ctx, s, req.Index)
-	e, _ := workflow.Operations.Get(s.View(), req.Operation)
-	op, phase := e.Value, workflow.Preparing
+	e, _ := volumes.Operations.Get(s.View(), req.Operation)
+	op, phase := e.Value, volumes.Preparing
 	if req.Final {
-		phase = workflow.Syncing
+		phase = volumes.Syncing
 	}
-	isDue := op.Kind == workflow.Move && op.To == api.CallerOf(ctx).Node && op.Phase == phase
+	isDue := op.Kind == volumes.Move && op.To == api.CallerOf(ctx).Node && op.Phase == phase
 	for _, part := range op.Parts {
 		for _, vol := range part.Volumes {
-			if !isDue || part.Node != s.ID || workflow.Key(vol) != req.Volume {
+			if !isDue || part.Node != s.ID || volumes.Key(vol) != req.Volume {
 				continue
 			}
 			p, err := s.locateIn(&op, part, vol)
@@ -92,9 +93,9 @@ func (s *service) sendPass(ctx context.Context, p *place, req api.VolumeCopyRequ
 }
 
 // receive does the destination's work before the stop or during it.
-func (j *job) receive(ctx context.Context, part workflow.Part) error {
+func (j *job) receive(ctx context.Context, part volumes.Part) error {
 	pull := func(p *place) error { return j.pull(ctx, p) }
-	if j.op.Phase == workflow.Syncing {
+	if j.op.Phase == volumes.Syncing {
 		if err := j.eachPlace(part, pull); err != nil {
 			return err
 		}
@@ -117,12 +118,12 @@ func (j *job) receive(ctx context.Context, part workflow.Part) error {
 
 // pullImages keeps image downloads out of the downtime. A restricted worker gets access to an image only
 // with its task.
-func (j *job) pullImages(ctx context.Context, part workflow.Part) error {
+func (j *job) pullImages(ctx context.Context, part volumes.Part) error {
 	v := j.View()
 	if self, _ := v.Nodes.Get(j.ID); self.Value.Restricted {
 		return nil
 	}
-	tasks := workflow.Group(part.Volumes).Tasks(v)
+	tasks := volumes.Group(part.Volumes).Tasks(v)
 	for id, e := range v.Tasks.Below(j.op.Stack + "/") {
 		if j.op.Release != "" && e.Value.Node == part.Node { // the whole stack may follow
 			tasks = append(tasks, id)
@@ -142,7 +143,7 @@ func (j *job) pullImages(ctx context.Context, part workflow.Part) error {
 
 // checkNeeds returns an error if the destination of a move lacks files that the services read on the old node.
 func (j *job) checkNeeds(ctx context.Context) error {
-	if j.op.Kind != workflow.Move || j.op.Phase != workflow.Preparing {
+	if j.op.Kind != volumes.Move || j.op.Phase != volumes.Preparing {
 		return nil
 	}
 	from := j.op.Parts[0].Node
@@ -213,9 +214,9 @@ func (j *job) pull(ctx context.Context, p *place) error {
 	}
 	stream, err := api.NodeVolumeCopy.Open(ctx, client, api.VolumeCopyRequest{
 		Operation: j.op.ID,
-		Volume:    workflow.Key(p.vol),
+		Volume:    volumes.Key(p.vol),
 		Index:     j.View().Index,
-		Final:     j.op.Phase == workflow.Syncing,
+		Final:     j.op.Phase == volumes.Syncing,
 	})
 	if err != nil {
 		return err
@@ -260,7 +261,7 @@ func isEmptyTree(top string) bool {
 
 // finishMove leaves a managed volume's path only on the node that has its record.
 func (j *job) finishMove(ctx context.Context, p *place) (err error) {
-	j.senders.Delete(senderKey{j.op.ID, workflow.Key(p.vol)})
+	j.senders.Delete(senderKey{j.op.ID, volumes.Key(p.vol)})
 	moved, arrived := j.op.Error == "", j.ID == j.op.To
 	vol := p.vol
 	if arrived {

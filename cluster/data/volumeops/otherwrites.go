@@ -14,7 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/gitopsd/gitopsd/cluster/disk/hostpath"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 )
 
 // This file notices the writes whose names do not reveal their writer: moves, links, deletions, and the writes of
@@ -113,9 +113,9 @@ func (w *otherWrites) judge(pid int, records []byte) {
 			to = path
 		}
 	}
-	isMovedIn := from != "" && !hostpath.IsWithinAny(from, dirs)
+	isMovedIn := from != "" && !volumes.IsWithinAny(from, dirs)
 	for _, path := range []string{from, to} {
-		if hostpath.IsWithinAny(path, dirs) && (isMovedIn || w.isOutsider(pid)) {
+		if volumes.IsWithinAny(path, dirs) && (isMovedIn || w.isOutsider(pid)) {
 			w.found(path)
 		}
 	}

@@ -10,11 +10,11 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/gitopsd/gitopsd/cluster/disk/hostpath"
 	"github.com/gitopsd/gitopsd/cluster/disk/volume"
-	"github.com/gitopsd/gitopsd/reconcile/backup/workflow"
+	"github.com/gitopsd/gitopsd/reconcile/operate/checkpoint"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/volumes"
+	"github.com/gitopsd/gitopsd/reconcile/volumes/coverage"
 )
 
 // This file finds the files that prevent an unattended restore: sockets, and unlogged tables.
@@ -65,14 +65,14 @@ func hasSocketNearTop(ctx context.Context, path string) bool {
 func mountedPlaces(v *state.View, dataRoot string, t state.Task) map[string]string {
 	spec := v.ServiceSpec(t.Spec)
 	places := map[string]string{}
-	for _, path := range workflow.HostPathsOf(v, t.Stack, spec) {
-		if !hostpath.IsWithinAny(path, []string{"/proc", "/sys"}) {
+	for _, path := range coverage.HostPathsOf(v, t.Stack, spec) {
+		if !volumes.IsWithinAny(path, []string{"/proc", "/sys"}) {
 			places[path] = path
 		}
 	}
 	for _, e := range v.Volumes.Below(t.Node + "/") {
-		if vol := e.Value; volumes.MountsVolume(t, spec, vol) && workflow.HostPathOf(v, vol) == "" {
-			part := workflow.CopyPart(v, &state.Copy{Stack: vol.Stack, Volume: vol})
+		if vol := e.Value; volumes.MountsVolume(t, spec, vol) && coverage.HostPathOf(v, vol) == "" {
+			part := checkpoint.CopyPart(v, &state.Copy{Stack: vol.Stack, Volume: vol})
 			places[vol.Name] = volume.Dir(dataRoot, part.DataRoot, vol)
 		}
 	}
@@ -115,7 +115,7 @@ func forecastRefusals(ctx context.Context, v *state.View, dataRoot string, p *pl
 	if hasUnloggedTables(ctx, p.resolved()) {
 		ofDatabase = "its database has unlogged tables, which a restore empties"
 	}
-	_, users := volumes.Users(v, workflow.Key(p.vol))
+	_, users := volumes.Users(v, volumes.Key(p.vol))
 	for _, id := range users {
 		if t, _ := v.Tasks.Get(id); t.Value.Stack == p.vol.Stack {
 			ofOwnData = cmp.Or(ofOwnData, findMountedSocket(ctx, v, dataRoot, t.Value))

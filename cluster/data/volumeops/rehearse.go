@@ -14,8 +14,8 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/disk/volume"
 	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/cluster/worker"
-	"github.com/gitopsd/gitopsd/reconcile/backup/workflow"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -25,7 +25,7 @@ var errNoCheck = errors.New("has no health check, so nothing would show that the
 	"set backup.verify.command, or pass a command after --")
 
 // rehearse restores a part's snapshot into scratch volumes, and checks the service on them.
-func (j *job) rehearse(ctx context.Context, part workflow.Part) (err error) {
+func (j *job) rehearse(ctx context.Context, part volumes.Part) (err error) {
 	repo, s, err := j.openRestorable(ctx, part)
 	if err != nil {
 		return err
@@ -62,7 +62,7 @@ func (j *job) rehearse(ctx context.Context, part workflow.Part) (err error) {
 
 // fillScratch restores the files of a snapshot where a task with the data root root mounts them.
 func (j *job) fillScratch(
-	ctx context.Context, repo *restic.Repository, s api.Snapshot, part workflow.Part, root string,
+	ctx context.Context, repo *restic.Repository, s api.Snapshot, part volumes.Part, root string,
 ) error {
 	for _, vol := range part.Outermost() {
 		if vol.Unwritten && !s.Has(vol) { // the commit has all its files
@@ -84,7 +84,7 @@ func (j *job) fillScratch(
 }
 
 // checkInSandbox starts the service on scratch volumes, loads the dump if there is one, and runs the checks.
-func (j *job) checkInSandbox(ctx context.Context, part workflow.Part, root string, dump io.Reader) error {
+func (j *job) checkInSandbox(ctx context.Context, part volumes.Part, root string, dump io.Reader) error {
 	digests := map[string]string{}
 	for container, image := range part.Images {
 		_, digests[container], _ = strings.Cut(image, "@")
@@ -121,7 +121,7 @@ func (j *job) checkInSandbox(ctx context.Context, part workflow.Part, root strin
 }
 
 // removeRehearsal deletes the sandbox, which an earlier agent may have left, and then its data.
-func (j *job) removeRehearsal(ctx context.Context, part workflow.Part) error {
+func (j *job) removeRehearsal(ctx context.Context, part volumes.Part) error {
 	p, err := j.firstPlace(part)
 	if err != nil {
 		return err

@@ -14,10 +14,13 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/cluster/control/peer"
 	"github.com/gitopsd/gitopsd/cluster/data/restic"
+	"github.com/gitopsd/gitopsd/cluster/data/volumestatus"
 	"github.com/gitopsd/gitopsd/cluster/store/seal"
 	"github.com/gitopsd/gitopsd/reconcile/backup/workflow"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
+	"github.com/gitopsd/gitopsd/reconcile/volumes/coverage"
 )
 
 const (
@@ -44,7 +47,7 @@ func (s *service) addRepository(ctx context.Context, r feature.Request, in api.R
 		changes = append(changes, workflow.AbsentSnapshots.Delete(in.Name, e.Version))
 	}
 	changes = append(changes, forgetSurveys(s.View(), in.Repository)...)
-	old, exists := workflow.Repositories.Get(s.View(), in.Name)
+	old, exists := volumes.Repositories.Get(s.View(), in.Name)
 	if !in.NoState {
 		in.StateRecipient = cmp.Or(in.StateRecipient, old.Value.StateRecipient)
 	}
@@ -59,7 +62,7 @@ func (s *service) addRepository(ctx context.Context, r feature.Request, in api.R
 	}
 	before, _ := s.commandLine(old.Value) // unreadable credentials must stay replaceable
 	result, err := r.Commit(ctx, message,
-		append(changes, workflow.Repositories.Set(in.Name, in.Repository), state.Set(secretPrefix+in.Name, sealed))...)
+		append(changes, volumes.Repositories.Set(in.Name, in.Repository), state.Set(secretPrefix+in.Name, sealed))...)
 	if err != nil || !exists {
 		return result, err
 	}
@@ -76,7 +79,7 @@ func (s *service) commandLine(repo api.Repository) (command cmdline.Command, isC
 }
 
 func (s *service) notices(v *state.View) []api.Notice {
-	all := workflow.Notices(v, s.Now())
+	all := volumestatus.Notices(v, s.Now())
 	for i, n := range all {
 		if n.ID == catalog.BackupFailed && n.Service != "" && n.Action == "" {
 			all[i].AdminAction = s.adviseOnRepository(v, n.Stack, n.Service)
@@ -87,8 +90,8 @@ func (s *service) notices(v *state.View) []api.Notice {
 
 // adviseOnRepository returns how to correct the repository of a service without dropping a setting, or "".
 func (s *service) adviseOnRepository(v *state.View, stack, service string) string {
-	for _, part := range workflow.PartsOf(v, stack) {
-		e, exists := workflow.Repositories.Get(v, part.Policy.Repository)
+	for _, part := range coverage.PartsOf(v, stack) {
+		e, exists := volumes.Repositories.Get(v, part.Policy.Repository)
 		if !exists || part.Service != service {
 			continue
 		}
@@ -107,7 +110,7 @@ func (s *service) adviseOnRepository(v *state.View, stack, service string) strin
 
 // forgetSurveys deletes what the nodes have found at a repository's earlier location.
 func forgetSurveys(v *state.View, next api.Repository) (changes state.Item) {
-	if old, _ := workflow.Repositories.Get(v, next.Name); old.Value.URL == next.URL {
+	if old, _ := volumes.Repositories.Get(v, next.Name); old.Value.URL == next.URL {
 		return nil
 	}
 	for node := range v.Nodes.All() {
@@ -121,7 +124,7 @@ func forgetSurveys(v *state.View, next api.Repository) (changes state.Item) {
 
 func (s *service) removeRepository(ctx context.Context, r feature.Request, in api.RepositoryName) (api.Result, error) {
 	v := s.View()
-	e, ok := workflow.Repositories.Get(v, in.Name)
+	e, ok := volumes.Repositories.Get(v, in.Name)
 	if !ok {
 		return api.Result{}, api.NotFoundf("repository", in.Name, nil)
 	}
@@ -131,20 +134,20 @@ func (s *service) removeRepository(ctx context.Context, r feature.Request, in ap
 	}
 	secret, _ := v.Secrets.Get(secretPrefix + in.Name)
 	return r.Commit(ctx, "removed repository "+in.Name+"; its snapshots are kept",
-		workflow.Repositories.Delete(in.Name, e.Version),
+		volumes.Repositories.Delete(in.Name, e.Version),
 		state.Delete[state.Secret](secretPrefix+in.Name, secret.Version))
 }
 
 // userOf returns a stack that uses a repository on a node, or on any node if that is empty.
 func userOf(v *state.View, repository, node string) string {
-	uses := func(p workflow.Part) bool { return p.Policy.Repository == repository && (node == "" || p.Node == node) }
-	for _, e := range workflow.Operations.All(v) {
+	uses := func(p volumes.Part) bool { return p.Policy.Repository == repository && (node == "" || p.Node == node) }
+	for _, e := range volumes.Operations.All(v) {
 		if op := e.Value; len(op.Workers()) > 0 && slices.ContainsFunc(op.Parts, uses) {
 			return op.Stack
 		}
 	}
 	for _, stack := range v.Stacks.Keys() {
-		if slices.ContainsFunc(workflow.PartsOf(v, stack), uses) &&
+		if slices.ContainsFunc(coverage.PartsOf(v, stack), uses) &&
 			workflow.CheckRepository(v, repository, stack) == nil {
 			return stack
 		}
@@ -154,7 +157,7 @@ func userOf(v *state.View, repository, node string) string {
 
 func (s *service) listRepositories(context.Context, api.Reader, struct{}) ([]api.Repository, error) {
 	all := []api.Repository{}
-	for _, e := range workflow.Repositories.All(s.View()) {
+	for _, e := range volumes.Repositories.All(s.View()) {
 		all = append(all, e.Value)
 	}
 	return all, nil
@@ -202,7 +205,7 @@ func (s *service) serveCredentials(
 
 // open returns a repository with its credentials.
 func (s *service) open(ctx context.Context, name string) (*restic.Repository, error) {
-	if _, ok := workflow.Repositories.Get(s.View(), name); !ok {
+	if _, ok := volumes.Repositories.Get(s.View(), name); !ok {
 		return nil, api.NotFoundf("repository", name, nil)
 	}
 	if err := restic.CheckVersion(ctx); err != nil {
@@ -242,13 +245,13 @@ func (s *service) listSnapshots(ctx context.Context, r api.Reader, q api.Snapsho
 		return nil, err
 	}
 	v, all, read := s.View(), []api.Snapshot{}, map[string]bool{}
-	for _, part := range workflow.PartsOf(v, q.Stack) {
+	for _, part := range coverage.PartsOf(v, q.Stack) {
 		q.Repository = part.Policy.Repository
 		node, location := part.Node, q.Repository // the node of a volume has restic
-		if !workflow.IsReachable(v, node) {
+		if !volumes.IsReachable(v, node) {
 			node = s.ID
 		}
-		if e, _ := workflow.Repositories.Get(v, q.Repository); strings.HasPrefix(e.Value.URL, "/") {
+		if e, _ := volumes.Repositories.Get(v, q.Repository); strings.HasPrefix(e.Value.URL, "/") {
 			location += "/" + node
 		}
 		if err := workflow.CheckRepository(v, q.Repository, q.Stack); err != nil {
@@ -284,9 +287,9 @@ func (s *service) readSnapshots(ctx context.Context, q api.SnapshotQuery) ([]api
 	if err != nil {
 		return nil, api.Conflictf("%v", err)
 	}
-	parts := workflow.PartsOf(s.View(), q.Stack)
+	parts := coverage.PartsOf(s.View(), q.Stack)
 	found = slices.DeleteFunc(slices.Clone(found), func(s api.Snapshot) bool {
-		return s.Stack != q.Stack && !slices.ContainsFunc(parts, func(p workflow.Part) bool { return p.Inherits(s) })
+		return s.Stack != q.Stack && !slices.ContainsFunc(parts, func(p volumes.Part) bool { return p.Inherits(s) })
 	})
 	for i := range found {
 		found[i].Foreign = isForeign(s.View(), &found[i])

@@ -8,9 +8,11 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
+	"github.com/gitopsd/gitopsd/cluster/data/volumestatus"
 	"github.com/gitopsd/gitopsd/reconcile/backup/workflow"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/volumes"
+	"github.com/gitopsd/gitopsd/reconcile/volumes/coverage"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -20,12 +22,12 @@ import (
 const maxUnfinished = 100
 
 func (s *service) enqueue(
-	ctx context.Context, r feature.Request, kind workflow.Kind, stack, summary string, changes ...state.Change,
+	ctx context.Context, r feature.Request, kind volumes.OperationKind, stack, summary string, changes ...state.Change,
 ) (api.Result, error) {
 	if err := checkNotEjected(s.View(), kind, stack); err != nil {
 		return api.Result{}, err
 	}
-	others := slices.DeleteFunc(workflow.All(s.View()), func(e state.Entry[workflow.Operation]) bool {
+	others := slices.DeleteFunc(volumes.AllOperations(s.View()), func(e state.Entry[volumes.Operation]) bool {
 		return e.Value.Stack != stack || e.Value.IsDecided()
 	})
 	if len(others) >= maxUnfinished {
@@ -35,14 +37,14 @@ func (s *service) enqueue(
 	return r.Commit(ctx, "started the "+summary, changes...)
 }
 
-func (s *service) start(ctx context.Context, r feature.Request, op workflow.Operation) (api.Result, error) {
+func (s *service) start(ctx context.Context, r feature.Request, op volumes.Operation) (api.Result, error) {
 	op.ID, op.Actor = api.VolumeOperationID(r.ID), r.Actor
-	return s.enqueue(ctx, r, op.Kind, op.Stack, op.Summary(s.View()), workflow.Create(op, s.Now()))
+	return s.enqueue(ctx, r, op.Kind, op.Stack, op.Summary(s.View()), volumes.CreateOperation(op, s.Now()))
 }
 
 // checkNotEjected refuses to save or move the stale data of an ejected stack, or to touch the host paths that Docker uses.
-func checkNotEjected(v *state.View, kind workflow.Kind, stack string) error {
-	needsCurrentData := kind != workflow.Verify
+func checkNotEjected(v *state.View, kind volumes.OperationKind, stack string) error {
+	needsCurrentData := kind != volumes.Verify
 	if needsCurrentData && v.IsEjected(stack) {
 		return api.Conflictf("%s was ejected, so Docker has its data; run `gitopsctl adopt` first", stack)
 	}
@@ -54,17 +56,17 @@ func (s *service) startBackup(ctx context.Context, r feature.Request, in api.Vol
 		return api.Result{}, err
 	}
 	isSelected := func(vol state.Volume) bool {
-		return len(in.Volumes) == 0 || slices.Contains(in.Volumes, workflow.Key(vol))
+		return len(in.Volumes) == 0 || slices.Contains(in.Volumes, volumes.Key(vol))
 	}
-	parts := slices.DeleteFunc(workflow.CandidatesOf(s.View(), r.Stack), func(p workflow.Part) bool {
+	parts := slices.DeleteFunc(coverage.CandidatesOf(s.View(), r.Stack), func(p volumes.Part) bool {
 		return !slices.ContainsFunc(p.Volumes, isSelected) && !slices.Contains(in.Volumes, state.ServiceKey(r.Stack, p.Service))
 	})
 	if len(parts) == 0 {
 		return api.Result{}, api.Conflictf("%s has no such volume that is backed up; %s", r.Stack, api.UnsavedDataHint)
 	}
-	base := workflow.Operation{ID: api.VolumeOperationID(r.ID), Trigger: workflow.Manual, Actor: r.Actor,
+	base := volumes.Operation{ID: api.VolumeOperationID(r.ID), Trigger: volumes.Manual, Actor: r.Actor,
 		Stack: r.Stack}
-	return s.enqueue(ctx, r, workflow.Backup, r.Stack, "backup of "+r.Stack,
+	return s.enqueue(ctx, r, volumes.Backup, r.Stack, "backup of "+r.Stack,
 		workflow.CreateBackups(base, parts, s.ID, s.Now())...)
 }
 
@@ -73,7 +75,7 @@ func (s *service) recordVolumes(ctx context.Context, r feature.Request) error {
 	var items []state.Item
 	for _, vol := range volumes.Unrecorded(s.View()) {
 		if vol.Stack == r.Stack && vol.Kind == manifest.MountBind {
-			items = append(items, state.Item{state.Put(workflow.Key(vol), 0, vol)})
+			items = append(items, state.Item{state.Put(volumes.Key(vol), 0, vol)})
 		}
 	}
 	if err := control.ProposeAll(ctx, r.Leader, "leader", items); !errors.Is(err, control.ErrConflict) {
@@ -88,12 +90,12 @@ func (s *service) useSnapshots(ctx context.Context, r feature.Request, in api.Sn
 	if err != nil {
 		return api.Result{}, err
 	}
-	op := workflow.Operation{Kind: workflow.Restore, Trigger: workflow.Manual, Stack: r.Stack, Parts: parts}
+	op := volumes.Operation{Kind: volumes.Restore, Trigger: volumes.Manual, Stack: r.Stack, Parts: parts}
 	op.Foreign = r.Kind == api.ImportVolumes.Kind
 	if r.Kind == api.VerifyVolumes.Kind {
-		op.Kind = workflow.Verify
+		op.Kind = volumes.Verify
 	}
-	if err := op.CheckWritable(s.View()); err != nil {
+	if err := workflow.CheckWritable(s.View(), &op); err != nil {
 		return api.Result{}, err
 	}
 	return s.start(ctx, r, op)
@@ -127,12 +129,12 @@ func (s *service) planRollback(_ context.Context, r api.Reader, q api.DataRollba
 	if _, err := r.Stacks(q.Stack); err != nil {
 		return api.DataRollback{}, err
 	}
-	_, plan, err := workflow.PlanRollback(s.View(), q.Stack, q.Revision)
+	_, plan, err := volumestatus.PlanRollback(s.View(), q.Stack, q.Revision)
 	return plan, err
 }
 
 func (s *service) startRollback(ctx context.Context, r feature.Request, in api.VolumeOperationRef) (api.Result, error) {
-	op, plan, err := workflow.PlanRollback(s.View(), r.Stack, r.Revision)
+	op, plan, err := volumestatus.PlanRollback(s.View(), r.Stack, r.Revision)
 	if err != nil {
 		return api.Result{}, err
 	}
@@ -161,35 +163,35 @@ func (s *service) startMove(ctx context.Context, r feature.Request, in api.Volum
 }
 
 func (s *service) cancel(ctx context.Context, r feature.Request, in api.VolumeOperationRef) (api.Result, error) {
-	e, ok := workflow.Operations.Get(s.View(), in.ID)
+	e, ok := volumes.Operations.Get(s.View(), in.ID)
 	op := e.Value
 	if !ok || (r.Stack != "" && r.Stack != op.Stack) {
 		return api.Result{}, api.NotFoundf("volume operation", in.ID, nil)
 	}
-	summary, err := op.Cancel(s.View(), s.Now(), r.Actor, r.Force)
+	summary, err := workflow.Cancel(s.View(), &op, s.Now(), r.Actor, r.Force)
 	if err != nil {
 		return api.Result{}, err
 	}
-	return r.Commit(ctx, summary, workflow.Operations.Put(op.ID, e.Version, op))
+	return r.Commit(ctx, summary, volumes.Operations.Put(op.ID, e.Version, op))
 }
 
 func (s *service) discard(ctx context.Context, r feature.Request, in api.VolumeOperationRef) (api.Result, error) {
-	e, _ := workflow.Operations.Get(s.View(), in.ID)
+	e, _ := volumes.Operations.Get(s.View(), in.ID)
 	op := e.Value
-	if !op.OldData || op.Phase != workflow.Done {
+	if !op.OldData || op.Phase != volumes.Done {
 		return api.Result{}, api.Conflictf("operation %.40q keeps no old data or is not done; "+
 			"see `gitopsctl volume operations`", in.ID)
 	}
-	op.Phase, op.Since, op.Warning = workflow.Discarding, s.Now().Log, ""
+	op.Phase, op.Since, op.Warning = volumes.Discarding, s.Now().Log, ""
 	return r.Commit(ctx, "deleting the old data of the "+op.Summary(s.View()),
-		workflow.Operations.Put(op.ID, e.Version, op))
+		volumes.Operations.Put(op.ID, e.Version, op))
 }
 
 func (s *service) listOperations(_ context.Context, r api.Reader, q api.StackQuery) ([]api.VolumeOperation, error) {
 	v, all := s.View(), []api.VolumeOperation{}
-	for _, e := range workflow.All(v) { // includes removed stacks
+	for _, e := range volumes.AllOperations(v) { // includes removed stacks
 		if stack := e.Value.Stack; r.Sees(stack) && (q.Stack == "" || q.Stack == stack) {
-			all = append(all, e.Value.Status(v))
+			all = append(all, volumestatus.OfOperation(v, &e.Value))
 		}
 	}
 	return all, nil
@@ -199,7 +201,7 @@ func (s *service) listBackups(_ context.Context, r api.Reader, q api.StackQuery)
 	stacks, err := r.Stacks(q.Stack)
 	v, all := s.View(), []api.VolumeBackup{}
 	for _, stack := range stacks {
-		all = append(all, workflow.Backups(v, s.Now(), stack)...)
+		all = append(all, volumestatus.Backups(v, s.Now(), stack)...)
 	}
 	return all, err
 }

@@ -24,6 +24,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/backup/workflow"
 	"github.com/gitopsd/gitopsd/reconcile/placement/team"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -37,7 +38,7 @@ const (
 
 // openSnapshot returns a part's snapshot if the stack may use it.
 func (j *job) openSnapshot(
-	ctx context.Context, part workflow.Part,
+	ctx context.Context, part volumes.Part,
 ) (repo *restic.Repository, s api.Snapshot, err error) {
 	if repo, err = j.openRepository(ctx, part.Policy.Repository); err != nil {
 		return nil, s, err
@@ -57,7 +58,7 @@ func (j *job) openSnapshot(
 }
 
 // openRestorable returns a part's snapshot if the backup policy can restore it.
-func (j *job) openRestorable(ctx context.Context, part workflow.Part) (*restic.Repository, api.Snapshot, error) {
+func (j *job) openRestorable(ctx context.Context, part volumes.Part) (*restic.Repository, api.Snapshot, error) {
 	repo, s, err := j.openSnapshot(ctx, part)
 	missing := slices.IndexFunc(part.Volumes, func(vol state.Volume) bool {
 		return s.NameOf(vol) == ""
@@ -80,12 +81,12 @@ func (j *job) openRestorable(ctx context.Context, part workflow.Part) (*restic.R
 }
 
 // stage downloads a snapshot next to the volumes, without touching them.
-func (j *job) stage(ctx context.Context, index int, part workflow.Part) (workflow.Snapshot, error) {
+func (j *job) stage(ctx context.Context, index int, part volumes.Part) (volumes.PartSnapshot, error) {
 	repo, s, err := j.openRestorable(ctx, part)
 	if err != nil {
-		return workflow.Snapshot{}, err
+		return volumes.PartSnapshot{}, err
 	}
-	staged := workflow.Snapshot{
+	staged := volumes.PartSnapshot{
 		ID: s.ID, Time: s.Time, Bytes: s.Bytes, Dump: s.Consistency == manifest.ConsistencyDump, ReplacesNothing: true,
 	}
 	if staged.Suspect, err = j.stageValues(ctx, repo, s, index); err != nil {
@@ -127,7 +128,7 @@ func (j *job) stage(ctx context.Context, index int, part workflow.Part) (workflo
 }
 
 // stageVolume stages the files of one volume, and adds to staged what the user must know about them.
-func (j *job) stageVolume(ctx context.Context, repo *restic.Repository, s api.Snapshot, p *place, staged *workflow.Snapshot) error {
+func (j *job) stageVolume(ctx context.Context, repo *restic.Repository, s api.Snapshot, p *place, staged *volumes.PartSnapshot) error {
 	name := s.NameOf(p.vol)
 	gaps := s.LeftOut[name]
 	err := p.prepareIn(s.DiskBytes[name], append(p.homes, p.nearby)...)
@@ -244,7 +245,7 @@ func (j *job) stageDump(ctx context.Context, repo *restic.Repository, s api.Snap
 }
 
 // load feeds a staged dump to the service, which has started on empty volumes or on its host paths.
-func (j *job) load(ctx context.Context, part workflow.Part) error {
+func (j *job) load(ctx context.Context, part volumes.Part) error {
 	if !part.Snapshot.Dump {
 		return nil
 	}
@@ -280,7 +281,7 @@ func (j *job) load(ctx context.Context, part workflow.Part) error {
 }
 
 // finishRestore deletes the temporary data of a restore, and keeps the data that it replaced.
-func (j *job) finishRestore(ctx context.Context, part workflow.Part) error {
+func (j *job) finishRestore(ctx context.Context, part volumes.Part) error {
 	if part.InPlace {
 		p, err := j.firstPlace(part)
 		if err != nil {
@@ -310,10 +311,10 @@ func (j *job) finishRestore(ctx context.Context, part workflow.Part) error {
 // handleLostData sets aside or discards the data that this node had when a recovery gave it up.
 func (j *job) handleLostData(ctx context.Context) error {
 	part := j.op.LostPart()
-	if j.op.Phase == workflow.Discarding {
+	if j.op.Phase == volumes.Discarding {
 		return j.eachPlace(part, (*place).discard)
 	}
-	isUnused := func(v *state.View) bool { return !j.op.IsLostDataInUse(v) }
+	isUnused := func(v *state.View) bool { return !workflow.IsLostDataInUse(v, &j.op) }
 	if !control.Until(ctx, j.State, isUnused) {
 		return ctx.Err()
 	}
@@ -326,6 +327,6 @@ func (j *job) handleLostData(ctx context.Context) error {
 		found = found || d.Replaced() != ""
 		return err
 	})
-	j.snapshots[0] = workflow.Snapshot{ReplacesNothing: !found}
+	j.snapshots[0] = volumes.PartSnapshot{ReplacesNothing: !found}
 	return err
 }

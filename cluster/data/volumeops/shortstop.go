@@ -20,6 +20,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/disk/filetree"
 	"github.com/gitopsd/gitopsd/cluster/disk/volume"
 	"github.com/gitopsd/gitopsd/reconcile/backup/workflow"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 	"github.com/gitopsd/gitopsd/sync/plain/ctxtime"
 )
@@ -50,27 +51,27 @@ type headStart struct {
 	senders map[string]*filetree.Sender // by the path of a place; nil without a copy
 }
 
-func (j *job) hasShortStop(part workflow.Part) bool {
+func (j *job) hasShortStop(part volumes.Part) bool {
 	isStopped := part.Policy.Consistency == manifest.ConsistencyStopped
-	return part.Policy.Default && isStopped && !j.op.Cold && j.op.Trigger != workflow.Prune
+	return part.Policy.Default && isStopped && !j.op.Cold && j.op.Trigger != volumes.Prune
 }
 
 // copyDir returns the directory for the copies of a part, which also identifies its head start.
-func (j *job) copyDir(part workflow.Part) string {
+func (j *job) copyDir(part volumes.Part) string {
 	name := fmt.Sprintf("%s-%.8s-copy", j.op.ID, manifest.Hash([]string{part.Service, part.Replica}))
 	return filepath.Join(j.cfg.DataRoot, volume.WorkDir, name)
 }
 
-func (j *job) copyOf(part workflow.Part, p *place) string {
+func (j *job) copyOf(part volumes.Part, p *place) string {
 	return filepath.Join(j.copyDir(part), manifest.Hash(p.path)[:16])
 }
 
-func (j *job) headStartOf(part workflow.Part) *headStart {
+func (j *job) headStartOf(part volumes.Part) *headStart {
 	stored, _ := j.headStarts.LoadOrStore(j.copyDir(part), &headStart{})
 	return stored.(*headStart)
 }
 
-func (j *job) dropHeadStart(part workflow.Part) error {
+func (j *job) dropHeadStart(part volumes.Part) error {
 	j.headStarts.Delete(j.copyDir(part))
 	return os.RemoveAll(j.copyDir(part))
 }
@@ -81,7 +82,7 @@ func (j *job) needsCopyMarker() string {
 
 // prepareShortStop copies or uploads the live data. Either way it proves that the repository works.
 func (j *job) prepareShortStop(
-	ctx context.Context, repo *restic.Repository, s *api.Snapshot, part workflow.Part, places []*place,
+	ctx context.Context, repo *restic.Repository, s *api.Snapshot, part volumes.Part, places []*place,
 ) error {
 	ahead := j.headStartOf(part)
 	ahead.settled = settle(places)
@@ -90,7 +91,7 @@ func (j *job) prepareShortStop(
 		size, _ := workflow.SizeOf(j.View(), part, p.vol)
 		total += size.Bytes
 	}
-	isSmall := total <= maxCopiedAhead && part.Policy.MaxSize > 0 && j.op.Trigger != workflow.Update
+	isSmall := total <= maxCopiedAhead && part.Policy.MaxSize > 0 && j.op.Trigger != volumes.Update
 	if (isSmall || exists(j.needsCopyMarker())) && checkSpace(j.cfg.DataRoot, total) == nil {
 		if err := j.ping(ctx, repo); err != nil {
 			return err
@@ -119,7 +120,7 @@ func (j *job) ping(ctx context.Context, repo *restic.Repository) (err error) {
 
 // saveDuringStop takes the snapshot, or reports that it is pending in a copy.
 func (j *job) saveDuringStop(
-	ctx context.Context, repo *restic.Repository, s *api.Snapshot, part workflow.Part, places []*place,
+	ctx context.Context, repo *restic.Repository, s *api.Snapshot, part volumes.Part, places []*place,
 ) (isPending bool, err error) {
 	ahead := j.headStartOf(part)
 	if (ahead.senders != nil || j.hasLostRepository) && j.copyPlaces(ctx, part, places, false) == nil {
@@ -154,7 +155,7 @@ func (j *job) saveDuringStop(
 
 // uploadCopy takes a pending snapshot, with the paths that the data has outside the copy.
 func (j *job) uploadCopy(
-	ctx context.Context, repo *restic.Repository, s *api.Snapshot, part workflow.Part, places []*place,
+	ctx context.Context, repo *restic.Repository, s *api.Snapshot, part volumes.Part, places []*place,
 ) error {
 	if j.headStartOf(part).senders == nil {
 		return errors.New("the agent restarted")
@@ -180,7 +181,7 @@ func (j *job) uploadCopy(
 }
 
 // copyPlaces creates or updates the copy of a part. After an error, there is none.
-func (j *job) copyPlaces(ctx context.Context, part workflow.Part, places []*place, isLive bool) error {
+func (j *job) copyPlaces(ctx context.Context, part volumes.Part, places []*place, isLive bool) error {
 	ahead := j.headStartOf(part)
 	if err := os.MkdirAll(j.copyDir(part), 0o700); err != nil {
 		return err

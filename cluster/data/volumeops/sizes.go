@@ -13,9 +13,10 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control/peer"
-	"github.com/gitopsd/gitopsd/cluster/disk/hostpath"
+	"github.com/gitopsd/gitopsd/cluster/data/volumestatus"
 	"github.com/gitopsd/gitopsd/reconcile/backup/workflow"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -36,7 +37,7 @@ const (
 )
 
 // measurePart reports the sizes of a part's volumes.
-func (j *job) measurePart(ctx context.Context, part workflow.Part) error {
+func (j *job) measurePart(ctx context.Context, part volumes.Part) error {
 	if part.Policy.Consistency == manifest.ConsistencyDump {
 		return nil
 	}
@@ -48,16 +49,16 @@ func (j *job) measurePart(ctx context.Context, part workflow.Part) error {
 			return fmt.Errorf("volume %s: %w", vol.Name, err)
 		}
 		if j.sizes == nil {
-			j.sizes = map[string]workflow.Size{}
+			j.sizes = map[string]volumes.Size{}
 		}
-		j.sizes[workflow.Key(vol)] = size
+		j.sizes[volumes.Key(vol)] = size
 	}
 	return ctx.Err()
 }
 
 func (s *service) measureVolume(
-	ctx context.Context, op *workflow.Operation, part workflow.Part, vol state.Volume,
-) (size workflow.Size, err error) {
+	ctx context.Context, op *volumes.Operation, part volumes.Part, vol state.Volume,
+) (size volumes.Size, err error) {
 	p, err := s.locateIn(op, part, vol)
 	if err != nil {
 		return size, err
@@ -85,7 +86,7 @@ func (s *service) measureVolume(
 	})
 	size.Partial = size.Partial || ctx.Err() != nil
 	if slices.Contains(size.Repositories, ".") {
-		return workflow.Size{NoData: "backup repository"}, nil
+		return volumes.Size{NoData: "backup repository"}, nil
 	}
 	if len(size.Mounts)+len(size.Repositories) > maxGaps {
 		return size, fmt.Errorf("it contains more than %d other file systems or repositories; exclude it", maxGaps)
@@ -104,7 +105,7 @@ func (p *place) explainNoData(written string) (string, error) {
 		return "socket, pipe or device", nil
 	case manifest.IsWithin(p.view, real):
 		return "contains the data directory of gitopsd", nil
-	case hostpath.IsUnsaved(real) && !hostpath.IsUnsaved(written):
+	case volumes.IsUnsavedPath(real) && !volumes.IsUnsavedPath(written):
 		return "link to a system path", nil
 	}
 	return "", nil
@@ -113,7 +114,7 @@ func (p *place) explainNoData(written string) (string, error) {
 // repositoryNames returns the directory names of the cluster's repositories. A stack may be what serves one, and each
 // backup of a repository into itself would double it.
 func repositoryNames(v *state.View) (names []string) {
-	for _, e := range workflow.Repositories.All(v) {
+	for _, e := range volumes.Repositories.All(v) {
 		url := strings.TrimRight(e.Value.URL, "/")
 		names = append(names, url[strings.LastIndexAny(url, "/:")+1:])
 	}
@@ -133,13 +134,13 @@ func isRepository(dir walkedFile) bool {
 // measurement is a size that is being taken, or is recent.
 type measurement struct {
 	done chan struct{}
-	size workflow.Size
+	size volumes.Size
 	err  error
 }
 
 // startMeasurement runs in the background, because a file server may hang.
-func (s *service) startMeasurement(ctx context.Context, item workflow.DataItem) *measurement {
-	key := fmt.Sprint(workflow.Key(item.Volume), item.Part.LeftOut[item.Volume.Name])
+func (s *service) startMeasurement(ctx context.Context, item volumestatus.DataItem) *measurement {
+	key := fmt.Sprint(volumes.Key(item.Volume), item.Part.LeftOut[item.Volume.Name])
 	stored, isKnown := s.measurements.LoadOrStore(key, &measurement{done: make(chan struct{})})
 	m := stored.(*measurement)
 	if isKnown {
@@ -152,14 +153,14 @@ func (s *service) startMeasurement(ctx context.Context, item workflow.DataItem) 
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), walkTimeout)
 		defer cancel()
 		began := time.Now()
-		m.size, m.err = s.measureVolume(ctx, &workflow.Operation{Stack: item.Stack}, item.Part, item.Volume)
+		m.size, m.err = s.measureVolume(ctx, &volumes.Operation{Stack: item.Stack}, item.Part, item.Volume)
 		time.AfterFunc(time.Since(began)*sizeLifetimeFactor, func() { s.measurements.Delete(key) })
 	}()
 	return m
 }
 
 // measureItems returns the sizes of this node's items that are available soon, by volume key.
-func (s *service) measureItems(ctx context.Context, items []workflow.DataItem) map[string]workflow.Size {
+func (s *service) measureItems(ctx context.Context, items []volumestatus.DataItem) map[string]volumes.Size {
 	ctx, cancel := context.WithTimeout(ctx, sizeWait)
 	defer cancel()
 	started := map[string]*measurement{}
@@ -169,12 +170,12 @@ func (s *service) measureItems(ctx context.Context, items []workflow.DataItem) m
 			item.Part.HostPaths = map[string]string{item.Volume.Name: item.Volume.Name}
 		}
 		host := item.Part.HostPaths[item.Volume.Name]
-		isUnwanted := host != "" && item.Part.Policy.Repository == "" && (hostpath.IsUnsaved(host) || item.Part.Service == "")
+		isUnwanted := host != "" && item.Part.Policy.Repository == "" && (volumes.IsUnsavedPath(host) || item.Part.Service == "")
 		if item.Volume.Node == s.ID && !item.Part.InPlace && !isUnwanted {
-			started[workflow.Key(item.Volume)] = s.startMeasurement(ctx, item)
+			started[volumes.Key(item.Volume)] = s.startMeasurement(ctx, item)
 		}
 	}
-	sizes := map[string]workflow.Size{}
+	sizes := map[string]volumes.Size{}
 	for key, m := range started {
 		select {
 		case <-m.done:
@@ -199,20 +200,20 @@ func (s *service) listDataStatus(ctx context.Context, r api.Reader, q api.StackQ
 		return nil, err
 	}
 	v := s.View()
-	items := workflow.DataItems(v, r.Sees)
+	items := volumestatus.DataItems(v, r.Sees)
 	if q.Stack != "" { // includes what it shares with other stacks
-		own := workflow.DataItems(v, func(stack string) bool { return stack == q.Stack })
-		items = slices.DeleteFunc(items, func(item workflow.DataItem) bool {
-			return !slices.ContainsFunc(own, func(o workflow.DataItem) bool { return o.Volume == item.Volume })
+		own := volumestatus.DataItems(v, func(stack string) bool { return stack == q.Stack })
+		items = slices.DeleteFunc(items, func(item volumestatus.DataItem) bool {
+			return !slices.ContainsFunc(own, func(o volumestatus.DataItem) bool { return o.Volume == item.Volume })
 		})
 	}
 	nodes := map[string]bool{}
 	for _, item := range items {
 		nodes[item.Volume.Node] = true
 	}
-	rows := append([]api.DataStatus{}, workflow.DataStatuses(v, s.Now(), items, nil)...)
+	rows := append([]api.DataStatus{}, volumestatus.DataStatuses(v, s.Now(), items, nil)...)
 	local := func() ([]api.DataStatus, error) {
-		return workflow.DataStatuses(v, s.Now(), items, s.measureItems(ctx, items)), nil
+		return volumestatus.DataStatuses(v, s.Now(), items, s.measureItems(ctx, items)), nil
 	}
 	// A node that does not answer leaves the sizes of the last backup. Other nodes do not know the caller's scope.
 	for _, answer := range peer.Ask(ctx, s.Peers, v, state.Keys(nodes), api.ListDataStatus, q, local) {
@@ -224,9 +225,9 @@ func (s *service) listDataStatus(ctx context.Context, r api.Reader, q api.StackQ
 		}
 	}
 	for _, stack := range stacks {
-		for _, row := range workflow.UntrackedData(v, stack) {
+		for _, row := range volumestatus.UntrackedData(v, stack) {
 			at := slices.IndexFunc(rows, func(o api.DataStatus) bool {
-				isPartOfIt := o.Key != "" && row.State == api.DataExcluded && manifest.IsWithin(row.Name, o.Name) && !hostpath.IsUnsaved(o.Name)
+				isPartOfIt := o.Key != "" && row.State == api.DataExcluded && manifest.IsWithin(row.Name, o.Name) && !volumes.IsUnsavedPath(o.Name)
 				return o.Name == row.Name || isPartOfIt
 			})
 			if at < 0 {

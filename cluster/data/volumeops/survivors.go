@@ -13,8 +13,9 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/data/restic"
-	"github.com/gitopsd/gitopsd/reconcile/backup/workflow"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
+	"github.com/gitopsd/gitopsd/reconcile/volumes/coverage"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -22,7 +23,7 @@ import (
 // system disk was lost, and then they are newer than any snapshot.
 
 // findSurvivors returns the names of a part's volumes that are kept as they are. It fails if the user must choose.
-func (j *job) findSurvivors(ctx context.Context, repo *restic.Repository, s api.Snapshot, part workflow.Part) ([]string, error) {
+func (j *job) findSurvivors(ctx context.Context, repo *restic.Repository, s api.Snapshot, part volumes.Part) ([]string, error) {
 	if len(j.op.Lost) == 0 || j.op.Existing == api.ReplaceExisting {
 		return nil, nil
 	}
@@ -76,9 +77,9 @@ func (j *job) succeedsLostNode() bool {
 }
 
 // locateForRecovery also finds the host paths into which a dump is loaded. It returns nil for a device or a plugin's volume.
-func (j *job) locateForRecovery(part workflow.Part, vol state.Volume) (*place, error) {
+func (j *job) locateForRecovery(part volumes.Part, vol state.Volume) (*place, error) {
 	if part.InPlace {
-		host := workflow.HostPathOf(j.View(), vol)
+		host := coverage.HostPathOf(j.View(), vol)
 		if host == "" {
 			return nil, nil //nolint:nilnil // see above
 		}

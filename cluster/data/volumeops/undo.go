@@ -16,13 +16,14 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/gitopsd/gitopsd/cluster/disk/hostpath"
 	"github.com/gitopsd/gitopsd/cluster/disk/treepatch"
 	"github.com/gitopsd/gitopsd/cluster/disk/volume"
 	"github.com/gitopsd/gitopsd/cluster/network"
 	"github.com/gitopsd/gitopsd/reconcile/backup/workflow"
+	"github.com/gitopsd/gitopsd/reconcile/operate/checkpoint"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/volumes"
+	"github.com/gitopsd/gitopsd/reconcile/volumes/coverage"
 	"github.com/gitopsd/gitopsd/reconcile/volumes/migration"
 )
 
@@ -87,7 +88,7 @@ func (k *keeper) watchOf(task string) *watch {
 }
 
 // watchDatabases begins to count the contacts of the databases that may form a unit with a new task.
-func (k *keeper) watchDatabases(task string, targets []workflow.CheckpointTarget, drafts []*draft) (unit []*database) {
+func (k *keeper) watchDatabases(task string, targets []checkpoint.Target, drafts []*draft) (unit []*database) {
 	v, nets := k.View(), k.Worker.TaskNetwork()
 	e, _ := v.Tasks.Get(task)
 	hasFiles := slices.ContainsFunc(drafts, func(d *draft) bool { return !d.IsIndirect })
@@ -96,9 +97,9 @@ func (k *keeper) watchDatabases(task string, targets []workflow.CheckpointTarget
 	}
 	for _, member := range workflow.UnitOf(v, e.Value, targets) {
 		db := &database{observed{task: member}}
-		isOwn := func(t workflow.CheckpointTarget) bool { return t.Service == member.Service }
-		db.drafts = slices.DeleteFunc(slices.Clone(drafts), func(d *draft) bool { return !isOwn(d.CheckpointTarget) })
-		isWhole := len(db.drafts) == len(slices.DeleteFunc(slices.Clone(targets), func(t workflow.CheckpointTarget) bool { return !isOwn(t) }))
+		isOwn := func(t checkpoint.Target) bool { return t.Service == member.Service }
+		db.drafts = slices.DeleteFunc(slices.Clone(drafts), func(d *draft) bool { return !isOwn(d.Target) })
+		isWhole := len(db.drafts) == len(slices.DeleteFunc(slices.Clone(targets), func(t checkpoint.Target) bool { return !isOwn(t) }))
 		if !isWhole || k.watchOf(member.ID) != nil { // an earlier task has taken its checkpoint, or it is new itself
 			continue
 		}
@@ -131,13 +132,13 @@ func (k *keeper) beginWatch(task string, drafts, stopped []*draft, unit []*datab
 	spec := v.ServiceSpec(e.Value.Spec)
 	w := &watch{observed: observed{task: e.Value}, since: time.Now().Add(-clockTick), host: host}
 	w.databases = databasesToWatch(v, e.Value)
-	hasSharedStorage := workflow.SharedStorageOf(v, e.Value.Stack, spec) != ""
+	hasSharedStorage := checkpoint.SharedStorageOf(v, e.Value.Stack, spec) != ""
 	isRestorable := w.sort(drafts, stopped) && !hasSharedStorage
 	isObservable := nets != nil && spec.NetworkMode != "host" && e.Value.Node == k.ID && !spec.Job()
 	if !isObservable || !isRestorable && len(w.databases) == 0 {
 		return
 	}
-	members := workflow.TasksOf(v, w.databases)
+	members := coverage.TasksOf(v, w.databases)
 	for _, db := range unit {
 		isPartial := func(d *draft) bool { return d.Skipped != "" || d.hadSocket || len(d.LeftOut) > 0 }
 		if !slices.ContainsFunc(db.drafts, isPartial) && !hasSharedStorage {
@@ -167,7 +168,7 @@ func (w *watch) sort(drafts, stopped []*draft) bool {
 		}
 		switch {
 		case d.IsIndirect: // a connection shows its use
-		case d.Skipped != "" && hostpath.IsCache(d.Part.HostPaths[d.Volume.Name]): // the outcome names it
+		case d.Skipped != "" && volumes.IsCachePath(d.Part.HostPaths[d.Volume.Name]): // the outcome names it
 		case d.place == nil:
 			return false
 		case d.Skipped != "" || d.IsShared || !slices.Contains(stopped, d):
@@ -262,7 +263,7 @@ func (k *keeper) dropWatches(v *state.View) {
 
 // checkUndo returns why an automatic restore must not go on. It is called before the tasks stop, and again after.
 func (j *job) checkUndo(ctx context.Context) error {
-	if j.op.Undoes == "" || j.op.Phase != workflow.Preparing && j.op.Phase != workflow.Swapping {
+	if j.op.Undoes == "" || j.op.Phase != volumes.Preparing && j.op.Phase != volumes.Swapping {
 		return nil
 	}
 	if j.interrupted && j.hasBegunPatch() { // an earlier agent has made these checks
@@ -308,7 +309,7 @@ func explainUnwatched(v *state.View, task string) string {
 // mayHideDatabase reports whether a call of a server outside the unit may have reached one of the task's databases.
 func (w *watch) mayHideDatabase(v *state.View) bool {
 	isUncounted := func(addr netip.Addr) bool { return !slices.Contains(w.addresses, addr) }
-	return len(w.databases) == 0 || slices.ContainsFunc(workflow.TasksOf(v, w.databases), func(t state.Task) bool {
+	return len(w.databases) == 0 || slices.ContainsFunc(coverage.TasksOf(v, w.databases), func(t state.Task) bool {
 		spec := v.ServiceSpec(t.Spec)
 		return len(spec.Ports) > 0 || spec.NetworkMode != "" || slices.ContainsFunc(workflow.AddressesOf(v, true, t), isUncounted)
 	})
@@ -318,7 +319,7 @@ func (w *watch) mayHideDatabase(v *state.View) bool {
 func (k *keeper) checkCompanions(w *watch) error {
 	v := k.View()
 	for _, key := range workflow.Companions(v, w.task, w.databases) {
-		isClean := slices.ContainsFunc(workflow.TasksOf(v, []string{key}), func(t state.Task) bool {
+		isClean := slices.ContainsFunc(coverage.TasksOf(v, []string{key}), func(t state.Task) bool {
 			other := k.watchOf(t.ID)
 			if other == nil {
 				return false
@@ -335,7 +336,7 @@ func (k *keeper) checkCompanions(w *watch) error {
 
 // checkContact returns an error unless nothing outside a task's unit has reached it, or it has changed no data.
 func (j *job) checkContact(ctx context.Context, w *watch, withDatabases bool) error {
-	hasStopped := j.op.Phase == workflow.Swapping
+	hasStopped := j.op.Phase == volumes.Swapping
 	socket := findMountedSocket(ctx, j.View(), j.cfg.DataRoot, w.task)
 	isOutsideUnit := func(key string) bool {
 		return !slices.ContainsFunc(w.unit, func(db *database) bool { return db.task.Key() == key })

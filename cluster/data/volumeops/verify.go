@@ -7,12 +7,13 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/data/restic"
 	"github.com/gitopsd/gitopsd/reconcile/backup/workflow"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 )
 
 // This file verifies snapshots, and reports which of them are damaged.
 
 // readSnapshot reads all of a part's snapshot.
-func (j *job) readSnapshot(ctx context.Context, index int, part workflow.Part) error {
+func (j *job) readSnapshot(ctx context.Context, index int, part volumes.Part) error {
 	repo, s, err := j.openSnapshot(ctx, part)
 	if err != nil {
 		return err
@@ -27,7 +28,7 @@ func (j *job) readSnapshot(ctx context.Context, index int, part workflow.Part) e
 
 // rehearseSnapshot is [job.rehearse] with a report of damage. A restore takes directories from restic's cache, so only
 // a complete read shows that earlier damage is gone.
-func (j *job) rehearseSnapshot(ctx context.Context, index int, part workflow.Part) error {
+func (j *job) rehearseSnapshot(ctx context.Context, index int, part volumes.Part) error {
 	if workflow.DamageOf(j.View(), j.op.Stack, part) != "" {
 		if err := j.readSnapshot(ctx, index, part); err != nil {
 			return err

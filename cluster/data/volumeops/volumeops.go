@@ -19,11 +19,14 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/cluster/data/restic"
+	"github.com/gitopsd/gitopsd/cluster/data/volumestatus"
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/reconcile/backup/workflow"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/release/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
+	"github.com/gitopsd/gitopsd/reconcile/volumes/coverage"
 )
 
 // Config holds what the feature needs besides its host.
@@ -94,7 +97,7 @@ func New(host feature.Host, cfg Config) feature.Feature {
 			api.NodeCheckpointObstacles.Handle(s.serveObstacles),
 			api.NodeVolumeCopy.HandleStream(s.sendVolume),
 		},
-		Metrics: func(emit api.Emit) { workflow.Metrics(s.View(), emit) },
+		Metrics: func(emit api.Emit) { volumestatus.Metrics(s.View(), emit) },
 		Notices: s.notices,
 	}
 }
@@ -124,14 +127,14 @@ func (w *watcher) observe(v *state.View) bool {
 	for _, key := range slices.Concat(stacks, services) {
 		stack, _, _ := strings.Cut(key, "/")
 		due = due || w.stacks[stack] || v.Stacks.Ref(stack) == nil
-		if delete(w.stacks, stack); workflow.HasBackups(v, stack) {
+		if delete(w.stacks, stack); coverage.HasBackups(v, stack) {
 			w.stacks[stack], due = true, true
 		}
 	}
-	if workflow.Operations.Changed(v, w.seen) {
+	if volumes.Operations.Changed(v, w.seen) {
 		due, w.active, w.awaits = true, false, false
-		for _, e := range workflow.Operations.All(v) {
-			w.active, w.awaits = w.active || e.Value.Phase != workflow.Done, w.awaits || e.Value.Unretired
+		for _, e := range volumes.Operations.All(v) {
+			w.active, w.awaits = w.active || e.Value.Phase != volumes.Done, w.awaits || e.Value.Unretired
 		}
 	}
 	if nodes, _ := v.Since(w.seen, "nodes"); w.awaits && len(nodes) > 0 {
@@ -183,9 +186,9 @@ func (s *service) step(ctx context.Context, l control.Leader, stacks []string) (
 // ordinary operation, which then keeps the values that belong to that data. That applies policy again.
 func (s *service) rollBackStacks(ctx context.Context, l control.Leader) error {
 	v := l.View()
-	for id, e := range workflow.Operations.All(v) {
+	for id, e := range volumes.Operations.All(v) {
 		op := e.Value
-		if op.Phase != workflow.RollingBack || op.Abort != "" || op.IsRolledBack(v) {
+		if op.Phase != volumes.RollingBack || op.Abort != "" || workflow.IsRolledBack(v, &op) {
 			continue
 		}
 		stack, _ := v.Stacks.Get(op.Stack)
@@ -194,7 +197,7 @@ func (s *service) rollBackStacks(ctx context.Context, l control.Leader) error {
 			Revision: deployment.RevisionName(&stack.Value, *op.Rollback), Reason: "the data is being restored, by " + op.Actor,
 		})
 		switch {
-		case op.IsRolledBack(l.View()):
+		case workflow.IsRolledBack(l.View(), &op):
 			continue
 		case err == nil:
 			op.Abort = "the stack was unpinned or removed during the rollback"
@@ -203,7 +206,7 @@ func (s *service) rollBackStacks(ctx context.Context, l control.Leader) error {
 		default:
 			return err
 		}
-		err = control.ProposeAll(ctx, l, "leader", []state.Item{{workflow.Operations.Put(id, e.Version, op)}})
+		err = control.ProposeAll(ctx, l, "leader", []state.Item{{volumes.Operations.Put(id, e.Version, op)}})
 		if err != nil && !errors.Is(err, control.ErrConflict) {
 			return err
 		}

@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/data/volumestatus"
 	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
-	"github.com/gitopsd/gitopsd/reconcile/backup/workflow"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/operate"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -21,7 +21,7 @@ var holdsOfRestoredData = []string{catalog.DataStartsEmpty, catalog.DataHidden, 
 // checkDataRollback applies policy and, unless the operation is forced, the holds that the restore does not settle.
 func (c *Commands) checkDataRollback(ctx context.Context, op api.Operation, _ api.VolumeOperationRef) error {
 	v := c.View()
-	restore, _, err := workflow.PlanRollback(v, op.Stack, op.Revision)
+	restore, _, err := volumestatus.PlanRollback(v, op.Stack, op.Revision)
 	if err != nil {
 		return err
 	}

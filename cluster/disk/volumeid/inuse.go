@@ -10,6 +10,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/disk/volume"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes/identity"
 )
 
 // This file finds a volume that was copied under a running task while no agent was there to see it. A marker says
@@ -35,7 +36,7 @@ func (m marker) isCopiedInUse(inode string) bool {
 
 // CopiedFrom returns the inode of the directory that tasks were using when the one at a volume's path was copied from
 // it, or "". An older copy is a problem of its own.
-func (d Dir) CopiedFrom(vol state.Volume, id Identity) string {
+func (d Dir) CopiedFrom(vol state.Volume, id identity.Identity) string {
 	data, file := locate(string(d), id.Root, vol)
 	inode, isEmpty, err := inspect(data)
 	m, _ := readMarker(file) // an unreadable one has no ID
@@ -46,7 +47,7 @@ func (d Dir) CopiedFrom(vol state.Volume, id Identity) string {
 }
 
 // Release records that no task uses a volume.
-func (d Dir) Release(vol state.Volume, id Identity) error {
+func (d Dir) Release(vol state.Volume, id identity.Identity) error {
 	_, file := locate(string(d), id.Root, vol)
 	return release(file)
 }

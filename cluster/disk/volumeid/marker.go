@@ -19,6 +19,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/disk/volume"
 	"github.com/gitopsd/gitopsd/cluster/internal/durable"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes/identity"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -31,8 +32,8 @@ type marker struct {
 	// IsEmpty means that the directory was last seen empty, so that an empty copy of it is complete.
 	IsEmpty bool `json:"empty,omitempty"`
 
-	Generation Generation `json:"generation,omitzero"`
-	Advanced   time.Time  `json:"advanced,omitzero"`
+	Generation identity.Generation `json:"generation,omitzero"`
+	Advanced   time.Time           `json:"advanced,omitzero"`
 
 	// Former is the Inode until Replaced. It shows again if the volume's own disk is not mounted over it.
 	Former   string    `json:"former,omitempty"`
@@ -155,7 +156,7 @@ func Stamp(nodeRoot, stackRoot string, vol state.Volume) (id string, err error) 
 }
 
 // Verify returns why the data with an identity is not at the volume's path, or "".
-func Verify(nodeRoot string, vol state.Volume, id Identity) (problem string) {
+func Verify(nodeRoot string, vol state.Volume, id identity.Identity) (problem string) {
 	if id.ID == "" {
 		return id.Problem
 	}
@@ -167,7 +168,7 @@ func Verify(nodeRoot string, vol state.Volume, id Identity) (problem string) {
 		return data + " does not exist"
 	case err != nil:
 		return err.Error()
-	case id.ID == Arrived:
+	case id.ID == identity.Arrived:
 	case isEmpty && (m.ID != id.ID || m.Inode != inode && !m.IsEmpty):
 		return data + " was replaced by an empty directory"
 	case markerErr != nil && !errors.Is(markerErr, fs.ErrNotExist):
@@ -187,7 +188,7 @@ func Verify(nodeRoot string, vol state.Volume, id Identity) (problem string) {
 }
 
 // IsCopiedInUse reports whether the problem of an identity is a copy that was made under a running task.
-func (id Identity) IsCopiedInUse() bool { return strings.HasSuffix(id.Problem, copiedInUse) }
+func IsCopiedInUse(id identity.Identity) bool { return strings.HasSuffix(id.Problem, copiedInUse) }
 
 // RemoveMarker deletes the marker of a volume below the node's data root, so that its next data gets another ID.
 func RemoveMarker(nodeRoot string, vol state.Volume) error {

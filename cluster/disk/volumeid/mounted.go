@@ -11,11 +11,12 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/internal/fileinfo"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes/identity"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // Inode identifies the directory at a volume's path. It is empty if there is none.
-func (d Dir) Inode(vol state.Volume, id Identity) string {
+func (d Dir) Inode(vol state.Volume, id identity.Identity) string {
 	data, _ := locate(string(d), id.Root, vol)
 	inode, _, _ := inspect(data)
 	return inode
@@ -23,7 +24,7 @@ func (d Dir) Inode(vol state.Volume, id Identity) string {
 
 // MountedElsewhere returns the inode of a directory that processes have mounted in place of the one at a volume's
 // path, or "". That happens if the volume is copied, or a disk is mounted over it, while they run.
-func (d Dir) MountedElsewhere(vol state.Volume, id Identity, pids []int) (other string) {
+func (d Dir) MountedElsewhere(vol state.Volume, id identity.Identity, pids []int) (other string) {
 	data, _ := locate(string(d), id.Root, vol)
 	own := d.Inode(vol, id)
 	info, err := os.Stat(data)

@@ -1,100 +1,22 @@
 // Package volumeid tells the data that a volume had from whatever is at its path now.
 //
 // When a node first finds data in a volume, it writes a random ID to a marker file and to a record in the Raft log.
-// The marker is on the disk of the node's volumes, outside every mount. An identity belongs to one copy: a move or
-// failover gives the new node its own. Whoever puts data in place calls [Expect], and whoever gives it up [Clear].
+// The marker is on the disk of the node's volumes, outside every mount. Package identity has the records.
 package volumeid
 
 import (
 	"fmt"
-	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/disk/hostpath"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes/identity"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
-
-// Records are per node, and named by a volume's key without the node.
-const Records state.Records[Identity] = "volume-identity"
-
-func init() { state.Declare(Records) }
-
-// Identity says that a volume has had data on a node.
-type Identity struct {
-	ID string `json:"id"`
-	// Root is the stack's data root for a path below it. Under another root, the volume's name means other data.
-	Root string `json:"root,omitempty"`
-	// Problem says why the node does not find the data. It is empty while the data is there.
-	Problem string `json:"problem,omitempty"`
-	// Generation is the newest one that the node has written to the marker.
-	Generation Generation `json:"generation,omitzero" since:"8"`
-	// Elsewhere is the inode of a directory that a task was using in place of the one at the volume's path. Only that
-	// directory counts as the data, even after the task has stopped.
-	Elsewhere string `json:"elsewhere,omitempty" since:"8"`
-}
-
-// Salvage implements [state.Salvager]. No marker matches the result.
-func (id *Identity) Salvage(*state.View, string, []byte) {
-	*id = Identity{Problem: "the record of its identity is unreadable"}
-}
-
-func nameOf(vol state.Volume) string {
-	return strings.TrimPrefix(state.VolumeKey("", vol.Kind, vol.Name), "/")
-}
-
-// Get returns the identity of a volume on its node.
-func Get(v *state.View, vol state.Volume) (state.Entry[Identity], bool) {
-	return Records.OnNode(vol.Node).Get(v, nameOf(vol))
-}
-
-// Put returns the change that replaces a version of a volume's identity.
-func Put(vol state.Volume, version uint64, id Identity) state.Change {
-	return Records.OnNode(vol.Node).Put(nameOf(vol), version, id)
-}
-
-// Clear returns the changes after which the volumes accept whatever is at their paths, even nothing.
-func Clear(v *state.View, volumes ...state.Volume) (item state.Item) {
-	for _, vol := range volumes {
-		if e, ok := Get(v, vol); ok {
-			change := Records.OnNode(vol.Node).Delete(nameOf(vol), e.Version)
-			change.Force = true // the node may be updating Problem
-			item = append(item, change)
-		}
-	}
-	return item
-}
-
-// Arrived is the ID of data that a move, failover or restore has put in place, until its node has marked it. Whatever
-// is at the path matches it.
-const Arrived = "arrived"
-
-// Expect returns the changes after which a volume's path must exist, whatever identity the volume had.
-func Expect(v *state.View, stackRoot string, vol state.Volume) state.Item {
-	root := RootOf(stackRoot, vol)
-	if root != "" && vol.Own { // it is from before the stack had a data root
-		return Clear(v, vol)
-	}
-	return state.Item{Records.OnNode(vol.Node).Set(nameOf(vol), Identity{ID: Arrived, Root: root})}
-}
-
-// IsMissing reports whether the node of a volume has reported that it does not find the data.
-func IsMissing(v *state.View, vol state.Volume) bool {
-	e, _ := Get(v, vol)
-	return e.Value.Problem != ""
-}
-
-// RootOf returns the [Identity.Root] of a volume whose stack has a data root, which may be empty.
-func RootOf(stackRoot string, vol state.Volume) string {
-	if vol.Kind == manifest.MountData || vol.Kind == manifest.MountContent {
-		return stackRoot
-	}
-	return ""
-}
 
 // Disk reads and marks the volumes of one node.
 type Disk interface {
 	Stamp(stackRoot string, vol state.Volume) (id string, err error)
-	Verify(vol state.Volume, id Identity) (problem string)
+	Verify(vol state.Volume, id identity.Identity) (problem string)
 }
 
 // Dir is the [Disk] at a node's data root.
@@ -106,7 +28,7 @@ func (d Dir) Stamp(stackRoot string, vol state.Volume) (string, error) {
 }
 
 // Verify implements [Disk] with [Verify].
-func (d Dir) Verify(vol state.Volume, id Identity) string {
+func (d Dir) Verify(vol state.Volume, id identity.Identity) string {
 	if vol.Kind != manifest.MountBind {
 		return Verify(string(d), vol, id)
 	}
@@ -123,8 +45,8 @@ func Check(v *state.View, nodeRoot, stackRoot string, vol state.Volume) error {
 
 // CheckDisk is [Check] for any disk.
 func CheckDisk(v *state.View, disk Disk, stackRoot string, vol state.Volume) error {
-	e, ok := Get(v, vol)
-	if !ok || e.Value.ID != "" && e.Value.Root != RootOf(stackRoot, vol) {
+	e, ok := identity.Get(v, vol)
+	if !ok || e.Value.ID != "" && e.Value.Root != identity.RootOf(stackRoot, vol) {
 		return nil
 	}
 	if problem := disk.Verify(vol, e.Value); problem != "" {

@@ -14,7 +14,6 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/cluster/disk/volume"
-	"github.com/gitopsd/gitopsd/cluster/disk/volumeid"
 	"github.com/gitopsd/gitopsd/cluster/disk/writablemount"
 	"github.com/gitopsd/gitopsd/cluster/tasks/taskops"
 	"github.com/gitopsd/gitopsd/reconcile/data"
@@ -22,6 +21,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/release/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/volumes"
+	"github.com/gitopsd/gitopsd/reconcile/volumes/identity"
 	"github.com/gitopsd/gitopsd/reconcile/volumes/machine"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -279,7 +279,7 @@ func adoptionChanges(s control.State, op api.Operation, vols []state.Volume) (st
 	changes = append(changes, operate.EndFormerEjections(v, op.Stack)...)
 	for _, e := range v.Volumes.Below(op.Node + "/") {
 		if e.Value.Kind.IsWorkCopy() && e.Value.Stack == op.Stack { // an undo has moved its files away
-			changes = append(changes, volumeid.Clear(v, e.Value)...)
+			changes = append(changes, identity.Clear(v, e.Value)...)
 		}
 	}
 	for _, vol := range vols {
@@ -296,7 +296,7 @@ func adoptionChanges(s control.State, op api.Operation, vols []state.Volume) (st
 		if c := volumes.FindConflict(v, volumes.VolumeChoose, "", vol); c != nil {
 			return nil, api.Conflictf("volume %s is busy: %s", vol.Name, c)
 		}
-		changes = append(changes, volumeid.Clear(v, vol)...) // of an adoption that was undone
+		changes = append(changes, identity.Clear(v, vol)...) // of an adoption that was undone
 		if key := state.VolumeKey(vol.Node, vol.Kind, vol.Name); v.Volumes.Ref(key) == nil {
 			changes = append(changes, state.Set(key, vol))
 		}

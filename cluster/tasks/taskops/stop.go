@@ -12,7 +12,6 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
-	"github.com/gitopsd/gitopsd/reconcile/backup/workflow"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/release/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/service/converge"
@@ -98,7 +97,7 @@ func start(ctx context.Context, r feature.Request, _ struct{}) (api.Result, erro
 		for other, hold := range state.Holds.Below(v, r.Stack+"/") {
 			// An owner that still needs an unreadable hold rewrites it, so nothing else would release this one.
 			isOrphan := hold.Value.Reason.ID == catalog.RecordUnreadable && !strings.HasPrefix(other, DockerHoldPrefix(r.Stack))
-			if isOrphan && other != name && !r.Force && workflow.Operations.HasUnreadable(v) {
+			if isOrphan && other != name && !r.Force && volumes.Operations.HasUnreadable(v) {
 				return api.Result{}, api.Conflictf("%s may be stopped for a volume operation whose record cannot be read, "+
 					"so its data may be half restored; upgrade all nodes to the same version, or check the data and run "+
 					"`gitopsctl start %[1]s --force`", r.Stack)

@@ -9,9 +9,9 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
-	"github.com/gitopsd/gitopsd/reconcile/backup/workflow"
 	"github.com/gitopsd/gitopsd/reconcile/release/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -71,7 +71,7 @@ func TestStartRefusesWhileAVolumeOperationIsUnreadable(t *testing.T) {
 	request := feature.Request{Operation: api.Operation{Stack: "shop"}, Leader: leader, Write: writeWith(commit)}
 	commit(t.Context(), "", state.Set("shop", state.Stack{Name: "shop"}),
 		state.Set(state.Holds.Key("shop/volume-1"), state.Record{Data: []byte(`{"targets":7}`)}),
-		state.Set(workflow.Operations.Key("1"), state.Record{Data: []byte(`{"phase":7}`)}))
+		state.Set(volumes.Operations.Key("1"), state.Record{Data: []byte(`{"phase":7}`)}))
 
 	_, err := start(t.Context(), request, struct{}{})
 	if holds := deployment.HoldsOn(leader.View(), "shop", "db"); api.KindOf(err) != api.Conflict || len(holds) != 1 {

@@ -6,7 +6,6 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/traffic/address"
-	"github.com/gitopsd/gitopsd/reconcile/backup/failover"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/volumes"
@@ -109,7 +108,7 @@ func idleNodes(v *state.View) (ids []string) {
 	for _, e := range v.Volumes.All() {
 		isBusy[e.Value.Node] = true
 	}
-	for _, e := range plan.Standbys.All(v) {
+	for _, e := range volumes.Standbys.All(v) {
 		isBusy[e.Value.To] = true
 	}
 	for _, id := range address.Holders(v) {

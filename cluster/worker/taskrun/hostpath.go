@@ -7,11 +7,11 @@ import (
 	"path/filepath"
 
 	"github.com/gitopsd/gitopsd/cluster/disk/hostpath"
-	"github.com/gitopsd/gitopsd/cluster/disk/volumeid"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/placement/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes/identity"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -48,7 +48,7 @@ func hadFilesOnLostNode(view *state.View, path string) bool {
 	for _, e := range view.Volumes.All() {
 		vol := e.Value
 		if vol.Kind == manifest.MountBind && manifest.IsWithin(path, vol.Name) && nodes.IsLost(view, vol.Node) {
-			if _, hadFiles := volumeid.Get(view, vol); hadFiles {
+			if _, hadFiles := identity.Get(view, vol); hadFiles {
 				return true
 			}
 		}

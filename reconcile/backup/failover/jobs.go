@@ -1,21 +1,24 @@
-package plan
+package failover
 
 import (
 	"fmt"
 	"slices"
 	"time"
 
-	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile/backup/workflow"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/volumes"
+	"github.com/gitopsd/gitopsd/reconcile/volumes/refuse"
 )
 
 // This file keeps a failover from silently undoing a job. A job can write over the network, so every job of a stack
 // that uses the data counts. None runs again by itself, because its other effects would be repeated too.
 
-// stacks returns the sorted stacks whose services use the data.
-func (s *Standby) stacks(v *state.View) []string { return state.Keys(s.Volumes.Holds(v, s.Stack)) }
+// stacksOf returns the sorted stacks whose services use the data.
+func stacksOf(v *state.View, s *volumes.Standby) []string {
+	return state.Keys(workflow.HoldsOf(v, s.Volumes, s.Stack))
+}
 
 // jobRuns returns the tasks of the jobs without a schedule in the stacks.
 func jobRuns(v *state.View, stacks []string) (runs []state.Task) {
@@ -32,8 +35,8 @@ func jobRuns(v *state.View, stacks []string) (runs []state.Task) {
 
 // LastChange returns the log time at which a job or a rollout last ended in a stack that uses the data, or at
 // which the copy became unwanted. A copy from before that time needs a pass at once.
-func (s *Standby) LastChange(v *state.View) time.Time {
-	stacks, ends := s.stacks(v), []time.Time{s.Unwanted}
+func LastChange(v *state.View, s *volumes.Standby) time.Time {
+	stacks, ends := stacksOf(v, s), []time.Time{s.Unwanted}
 	for _, stack := range stacks {
 		e, _ := v.Stacks.Get(stack)
 		ends = append(ends, e.Value.Outcome.Ended)
@@ -44,14 +47,14 @@ func (s *Standby) LastChange(v *state.View) time.Time {
 	return slices.MaxFunc(ends, time.Time.Compare)
 }
 
-// undoneRuns returns one task of each job whose last run may have written something that the copy lacks.
-func (s *Standby) undoneRuns(v *state.View) (runs []state.Task) {
-	e, _ := Reports.OnNode(s.To).Get(v, s.ID)
+// UndoneRuns returns one task of each job whose last run may have written something that the copy lacks.
+func UndoneRuns(v *state.View, s *volumes.Standby) (runs []state.Task) {
+	e, _ := volumes.StandbyReports.OnNode(s.To).Get(v, s.ID)
 	began := e.Value.Copy.Began
 	if began.IsZero() { // an older version made the copy
 		began = e.At.Add(-e.Value.Age)
 	}
-	for _, t := range jobRuns(v, s.stacks(v)) {
+	for _, t := range jobRuns(v, stacksOf(v, s)) {
 		r, _ := v.Reports.Get(t.ID)
 		svc, _ := v.Services.Get(t.Key())
 		isLatest := t.Desired != state.DesiredStop &&
@@ -66,7 +69,8 @@ func (s *Standby) undoneRuns(v *state.View) (runs []state.Task) {
 	return runs
 }
 
-func describeRuns(runs []state.Task) (names []string) {
+// DescribeRuns names the jobs of some tasks, with their revisions.
+func DescribeRuns(runs []state.Task) (names []string) {
 	for _, t := range runs {
 		names = append(names, fmt.Sprintf("%s (revision %s)", t.Key(), t.Revision))
 	}
@@ -74,7 +78,7 @@ func describeRuns(runs []state.Task) (names []string) {
 }
 
 // markUndone returns the changes that keep the jobs Degraded until they run again.
-func markUndone(v *state.View, s *Standby, runs []state.Task) (item state.Item) {
+func markUndone(v *state.View, s *volumes.Standby, runs []state.Task) (item state.Item) {
 	for _, t := range runs {
 		message := fmt.Sprintf("the failover of %s may have undone its run for revision %s, which had not ended when the "+
 			"copy was made", s.Name(), t.Revision)
@@ -91,7 +95,7 @@ func markUndone(v *state.View, s *Standby, runs []state.Task) (item state.Item) 
 func RequestDismiss(v *state.View, job string) (change state.Change, message string, err error) {
 	e, ok := volumes.UndoneJobs.Get(v, job)
 	if !ok {
-		return change, "", api.Conflictf("no failover has undone a job named %s; see `gitopsctl status`", job)
+		return change, "", refuse.Conflictf("no failover has undone a job named %s; see `gitopsctl status`", job)
 	}
 	return volumes.UndoneJobs.Delete(job, e.Version), "the last run of " + job + " counts as complete", nil
 }

@@ -1,4 +1,4 @@
-package plan
+package failover_test
 
 import (
 	"strings"
@@ -6,7 +6,8 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/reconcile/backup/workflow"
+	"github.com/gitopsd/gitopsd/cluster/data/standby/standbystatus"
+	"github.com/gitopsd/gitopsd/reconcile/backup/failover"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/operate"
 	"github.com/gitopsd/gitopsd/reconcile/release/deployment"
@@ -29,19 +30,19 @@ func (w *world) setTaskPhase(id string, phase state.Phase) {
 // finish reports that the worker of a standby has completed its phase.
 func (w *world) finish(id string) {
 	s := w.get(id)
-	w.put(Reports.OnNode(s.Worker()).Set(id, Report{
-		Phase: s.Phase, Since: s.Since, Done: true, Copy: Copy{Taken: w.now.Wall},
+	w.put(volumes.StandbyReports.OnNode(s.Worker()).Set(id, volumes.StandbyReport{
+		Phase: s.Phase, Since: s.Since, Done: true, Copy: volumes.StandbyCopy{Taken: w.now.Wall},
 	}))
 	w.after(0)
 }
 
-func (w *world) get(id string) *Standby {
-	e, _ := Standbys.Get(w.View(), id)
+func (w *world) get(id string) *volumes.Standby {
+	e, _ := volumes.Standbys.Get(w.View(), id)
 	return &e.Value
 }
 
 // expectSwitch checks the phase, and whether a drain leaves the task running.
-func (w *world) expectSwitch(id string, phase Phase, defersDrain bool) {
+func (w *world) expectSwitch(id string, phase volumes.StandbyPhase, defersDrain bool) {
 	w.t.Helper()
 	cover, _ := volumes.StandbyCovers.Get(w.View(), "shop/"+id)
 	if s := w.get(id); s.Phase != phase || (cover.Value.SwitchTo != "") != defersDrain {
@@ -54,9 +55,9 @@ func newDrainedWorld(t *testing.T) (w *world, id string) {
 	w = newRoomyWorld(t)
 	id = w.standby().ID
 	w.setTaskPhase(oldTask, state.PhaseRunning)
-	w.expectSwitch(id, Copying, true)
+	w.expectSwitch(id, volumes.StandbyCopying, true)
 	w.setAvailability("n1", state.Drained)
-	w.expectSwitch(id, CatchingUp, true)
+	w.expectSwitch(id, volumes.StandbyCatchingUp, true)
 	return w, id
 }
 
@@ -66,16 +67,16 @@ func TestDrainSwitchesOverAndReversesTheCopy(t *testing.T) {
 		t.Error("the service stops before the first pass has ended")
 	}
 	w.finish(id)
-	if w.expectSwitch(id, Preparing, false); w.get(id).CanTakeLastPass(w.View()) {
+	if w.expectSwitch(id, volumes.StandbyPreparing, false); w.get(id).CanTakeLastPass(w.View()) {
 		t.Error("the last pass may begin while the task runs")
 	}
 	w.setTaskPhase(oldTask, state.PhaseGone)
-	if w.expectSwitch(id, Preparing, false); !w.get(id).CanTakeLastPass(w.View()) {
+	if w.expectSwitch(id, volumes.StandbyPreparing, false); !w.get(id).CanTakeLastPass(w.View()) {
 		t.Error("the last pass may not begin after the task has ended")
 	}
 	w.after(time.Minute)
 	w.finish(id)
-	if w.expectSwitch(id, Installing, false); w.get(id).Failover.Loss != 0 || w.View().Volumes.Ref("n2/volume/pg") == nil {
+	if w.expectSwitch(id, volumes.StandbyInstalling, false); w.get(id).Failover.Loss != 0 || w.View().Volumes.Ref("n2/volume/pg") == nil {
 		t.Errorf("got %+v, want the data on n2 without a loss", w.get(id))
 	}
 	w.finish(id)
@@ -86,8 +87,8 @@ func TestDrainSwitchesOverAndReversesTheCopy(t *testing.T) {
 	if w.finish(id); w.get(id).ID != "" || next.AwaitsOldData(w.View()) {
 		t.Errorf("%+v is left", w.get(id))
 	}
-	w.reportOn("n1", Report{Copy: Copy{Taken: w.now.Wall}})
-	w.after(maintenanceTime - time.Second)
+	w.reportOn("n1", volumes.StandbyReport{Copy: volumes.StandbyCopy{Taken: w.now.Wall}})
+	w.after(failover.MaintenanceTime - time.Second)
 	if w.expectCopy("n1", catalog.StandbyBlocked); w.on("n3").ID != "" {
 		t.Error("a full copy is made during the maintenance")
 	}
@@ -100,24 +101,24 @@ func TestFailedLastPassKeepsTheOriginal(t *testing.T) {
 	w, id := newDrainedWorld(t)
 	w.finish(id)
 	w.setTaskPhase(oldTask, state.PhaseGone)
-	w.reportOn("n2", Report{Copy: Copy{Taken: w.now.Wall}, Error: "full"})
-	w.expectSwitch(id, Copying, false)
+	w.reportOn("n2", volumes.StandbyReport{Copy: volumes.StandbyCopy{Taken: w.now.Wall}, Error: "full"})
+	w.expectSwitch(id, volumes.StandbyCopying, false)
 	w.expectCopy("n2", catalog.StandbyAbandoned)
-	w.after(switchRetryDelay)
-	w.expectSwitch(id, CatchingUp, true)
+	w.after(failover.SwitchRetryDelay)
+	w.expectSwitch(id, volumes.StandbyCatchingUp, true)
 	w.setAvailability("n1", state.Active)
-	w.expectSwitch(id, Copying, true)
+	w.expectSwitch(id, volumes.StandbyCopying, true)
 }
 
 func TestSwitchoverWithoutItsLastPassBecomesAFailover(t *testing.T) {
 	w, id := newDrainedWorld(t)
 	w.finish(id)
 	w.setGone(&state.Gone{Since: w.now.Log})
-	w.expectSwitch(id, Copying, false)
-	w.after(retryDelay)
+	w.expectSwitch(id, volumes.StandbyCopying, false)
+	w.after(failover.RetryDelay)
 	w.finish(id)
 	w.after(13 * time.Second)
-	if s := w.get(id); s.Phase != Installing || s.Failover.Switch || s.Failover.Loss == 0 {
+	if s := w.get(id); s.Phase != volumes.StandbyInstalling || s.Failover.Switch || s.Failover.Loss == 0 {
 		t.Errorf("got %+v, want a failover with a stated loss", s)
 	}
 }
@@ -126,31 +127,31 @@ func TestSwitchoverWaitsForABackupAndTheDisruptionBudget(t *testing.T) {
 	w, id := newDrainedWorld(t)
 	spec, _ := w.View().Specs.Get("db")
 	spec.Value.Service.Disruption.MinAvailable = 1
-	backup := workflow.Operation{
-		ID: "backup", Kind: workflow.Backup, Stack: "shop", Phase: workflow.Preparing,
-		Parts: []workflow.Part{{Node: "n1", Volumes: w.get(id).Volumes}},
+	backup := volumes.Operation{
+		ID: "backup", Kind: volumes.Backup, Stack: "shop", Phase: volumes.Preparing,
+		Parts: []volumes.Part{{Node: "n1", Volumes: w.get(id).Volumes}},
 	}
-	w.put(state.Set("db", spec.Value), workflow.Operations.Set("backup", backup))
+	w.put(state.Set("db", spec.Value), volumes.Operations.Set("backup", backup))
 	w.finish(id)
-	w.expectSwitch(id, CatchingUp, true)
-	backup.Phase = workflow.Done
-	w.put(workflow.Operations.Set("backup", backup))
+	w.expectSwitch(id, volumes.StandbyCatchingUp, true)
+	backup.Phase = volumes.Done
+	w.put(volumes.Operations.Set("backup", backup))
 	w.after(0)
-	w.expectSwitch(id, CatchingUp, false)
+	w.expectSwitch(id, volumes.StandbyCatchingUp, false)
 	w.setTaskPhase(oldTask, state.PhaseGone)
-	w.expectSwitch(id, Preparing, false)
+	w.expectSwitch(id, volumes.StandbyPreparing, false)
 }
 
 func TestRequestedSwitchoverDoesNotStopAfterAFailedPass(t *testing.T) {
 	w := newRoomyWorld(t)
 	id := w.standby().ID
-	change, _, err := RequestFailover(w.View(), w.now, api.StandbyRef{ID: id, Switch: true}, "admin")
+	change, _, err := failover.RequestFailover(w.View(), w.now, api.StandbyRef{ID: id, Switch: true}, "admin")
 	if err != nil {
 		t.Fatal(err)
 	}
 	w.put(change)
-	w.reportOn("n2", Report{Copy: Copy{Taken: w.now.Wall}, Error: "input/output error"})
-	if s := w.get(id); s.Phase != Copying || !strings.Contains(s.Failure, "input/output") {
+	w.reportOn("n2", volumes.StandbyReport{Copy: volumes.StandbyCopy{Taken: w.now.Wall}, Error: "input/output error"})
+	if s := w.get(id); s.Phase != volumes.StandbyCopying || !strings.Contains(s.Failure, "input/output") {
 		t.Errorf("got %+v", s)
 	}
 }
@@ -160,13 +161,13 @@ func TestLossIsTheSameBeforeAndAfterAFailover(t *testing.T) {
 	taken := w.now.Wall
 	w.report(taken)
 	w.setGone(&state.Gone{Since: w.now.Log})
-	stated := Status(w.View(), w.now)[0].Loss
+	stated := standbystatus.All(w.View(), w.now)[0].Loss
 	w.after(time.Minute) // the leader is late
-	w.put(Reports.OnNode("n2").Set(w.standby().ID, Report{
-		Phase: Preparing, Since: w.standby().Since, Done: true, Copy: Copy{Taken: taken}, Age: time.Minute,
+	w.put(volumes.StandbyReports.OnNode("n2").Set(w.standby().ID, volumes.StandbyReport{
+		Phase: volumes.StandbyPreparing, Since: w.standby().Since, Done: true, Copy: volumes.StandbyCopy{Taken: taken}, Age: time.Minute,
 	}))
 	w.after(0)
-	if s := w.standby(); s.Phase != Installing || s.Failover.Loss != stated {
+	if s := w.standby(); s.Phase != volumes.StandbyInstalling || s.Failover.Loss != stated {
 		t.Errorf("%s was stated, but got %+v", stated, s)
 	}
 }
@@ -189,21 +190,21 @@ func TestFailoverNamesTheJobsThatItUndoes(t *testing.T) {
 	w := newRoomyWorld(t)
 	s := w.standby()
 	w.runJob("seed")
-	taken := Copy{Taken: w.now.Wall.Add(time.Hour), Began: w.now.Log} // wall clocks do not decide which came first
-	w.reportOn("n2", Report{Copy: taken})
+	taken := volumes.StandbyCopy{Taken: w.now.Wall.Add(time.Hour), Began: w.now.Log} // wall clocks do not decide which came first
+	w.reportOn("n2", volumes.StandbyReport{Copy: taken})
 	w.runJob("migrate")
 	w.runJob("announce")
-	if !s.LastChange(w.View()).After(taken.Began) {
+	if !failover.LastChange(w.View(), &s).After(taken.Began) {
 		t.Error("no pass is due after a job")
 	}
 	const want = "shop/announce (revision sha1:2f6c0d1b) and of shop/migrate (revision sha1:2f6c0d1b)"
-	if got := strings.Join(Status(w.View(), w.now)[0].UndoneJobs, " and of "); got != want {
+	if got := strings.Join(standbystatus.All(w.View(), w.now)[0].UndoneJobs, " and of "); got != want {
 		t.Errorf("the prompt would name %q", got)
 	}
 	w.setGone(&state.Gone{Since: w.now.Log})
-	w.reportOn("n2", Report{Copy: taken, Done: true})
+	w.reportOn("n2", volumes.StandbyReport{Copy: taken, Done: true})
 	w.after(13 * time.Second)
-	if text := describeFailover(w.View(), w.get(s.ID)); !strings.HasSuffix(text, want) {
+	if text := failover.DescribeFailover(w.View(), w.get(s.ID)); !strings.HasSuffix(text, want) {
 		t.Errorf("the event is %q", text)
 	}
 
@@ -223,7 +224,7 @@ func TestFailoverNamesTheJobsThatItUndoes(t *testing.T) {
 		t.Errorf("the status shows %q as undone", got)
 	}
 	run, _, err := operate.RunJob(w.View(), "shop", "migrate", "request", state.Reason{}, w.now.Log)
-	dismiss, _, dismissErr := RequestDismiss(w.View(), "shop/announce")
+	dismiss, _, dismissErr := failover.RequestDismiss(w.View(), "shop/announce")
 	if err != nil || dismissErr != nil {
 		t.Fatal(err, dismissErr)
 	}
@@ -235,10 +236,10 @@ func TestFailoverNamesTheJobsThatItUndoes(t *testing.T) {
 
 func TestDrainWaitsForACopyThatHasToBeMadeAgain(t *testing.T) {
 	w, id := newDrainedWorld(t)
-	w.reportOn("n2", Report{Error: "the copy is damaged"})
-	w.expectSwitch(id, Copying, true)
-	w.reportOn("n2", Report{Error: "I/O error", Failures: maxFailures})
-	w.expectSwitch(id, Copying, false)
-	w.reportOn("n2", Report{Copy: Copy{Taken: w.now.Wall}})
-	w.expectSwitch(id, CatchingUp, true)
+	w.reportOn("n2", volumes.StandbyReport{Error: "the copy is damaged"})
+	w.expectSwitch(id, volumes.StandbyCopying, true)
+	w.reportOn("n2", volumes.StandbyReport{Error: "I/O error", Failures: failover.MaxFailures})
+	w.expectSwitch(id, volumes.StandbyCopying, false)
+	w.reportOn("n2", volumes.StandbyReport{Copy: volumes.StandbyCopy{Taken: w.now.Wall}})
+	w.expectSwitch(id, volumes.StandbyCatchingUp, true)
 }

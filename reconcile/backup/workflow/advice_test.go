@@ -1,4 +1,4 @@
-package workflow
+package workflow_test
 
 import (
 	"fmt"
@@ -6,9 +6,11 @@ import (
 	"testing"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/data/volumestatus"
 	"github.com/gitopsd/gitopsd/cluster/observe/alerting"
 	"github.com/gitopsd/gitopsd/reconcile/operate"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 )
 
 const appWithData = "shop\n  app app:TAG volume=data"
@@ -69,10 +71,10 @@ func TestOfferThatAnEarlierReleaseStoredIsNotShown(t *testing.T) {
 func TestRequestedRollbackWithDataIsNeitherSentNorAdvised(t *testing.T) {
 	w := newUndoWorld(t, withTag(appWithData, "1"))
 	w.push("b", withTag(appWithData, "crash"))
-	op, _, err := PlanRollback(w.view(), "shop", "")
+	op, _, err := volumestatus.PlanRollback(w.view(), "shop", "")
 	w.must(err)
 	w.fails = ""
-	w.hangs = Swapping
+	w.hangs = volumes.Swapping
 	w.start(op)
 	w.expectText(w.nextStep(), "wait for the operation")
 	alerts := w.assess().Alerts

@@ -1,8 +1,9 @@
-package workflow
+package workflow_test
 
 import (
 	"testing"
 
+	"github.com/gitopsd/gitopsd/reconcile/operate/checkpoint"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -17,7 +18,7 @@ func TestWhoGetsCheckpoints(t *testing.T) {
 		"mixed cluster": {view: state.View{Format: state.CopiesFormat - 1}},
 		"turned off":    {view: state.View{Format: state.CopiesFormat}, spec: manifest.Service{SkipsCheckpoints: true}},
 	} {
-		if got := hasCheckpoints(&test.view, &state.Stack{Source: "home"}, &test.spec); got != test.want {
+		if got := checkpoint.HasCheckpoints(&test.view, &state.Stack{Source: "home"}, &test.spec); got != test.want {
 			t.Errorf("%s: got %t", name, got)
 		}
 	}

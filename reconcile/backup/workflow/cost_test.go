@@ -1,4 +1,4 @@
-package workflow
+package workflow_test
 
 import (
 	"fmt"
@@ -6,7 +6,9 @@ import (
 	"testing"
 
 	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
+	"github.com/gitopsd/gitopsd/reconcile/backup/workflow"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -16,7 +18,7 @@ func TestTasksOfAVolumeCostNothingPerStack(t *testing.T) {
 	spec := manifest.Service{Containers: []manifest.Container{{Mounts: []manifest.Mount{{Kind: vol.Kind, Source: vol.Name}}}}}
 	allocations := func(stacks int) float64 {
 		changes := []state.Change{
-			state.Set(Key(vol), vol), state.Set("db", state.Spec{Service: spec}),
+			state.Set(volumes.Key(vol), vol), state.Set("db", state.Spec{Service: spec}),
 			state.Set("shop/db.1.1", state.Task{ID: "shop/db.1.1", Stack: "shop", Node: "n1", Spec: "db"}),
 			state.Set("other", state.Release{Services: map[string]string{"web": "web"}}),
 		}
@@ -26,7 +28,7 @@ func TestTasksOfAVolumeCostNothingPerStack(t *testing.T) {
 		}
 		v := statetest.View(changes...)
 		return testing.AllocsPerRun(3, func() {
-			if got := (Group{vol}).Tasks(v); !slices.Equal(got, []string{"shop/db.1.1"}) {
+			if got := (volumes.Group{vol}).Tasks(v); !slices.Equal(got, []string{"shop/db.1.1"}) {
 				t.Errorf("the tasks are %v", got)
 			}
 		})
@@ -51,7 +53,7 @@ func TestNoRollbackIsPlannedForAStackWithoutUpdateBackups(t *testing.T) {
 			stack.Applied.Release = version
 		}
 		v := statetest.View(append(changes, state.Set("shop", stack))...)
-		return testing.AllocsPerRun(3, func() { NeededSnapshots(v) })
+		return testing.AllocsPerRun(3, func() { workflow.NeededSnapshots(v) })
 	}
 	if short, long := allocations(2), allocations(state.KeepHistory); long > 1.5*short {
 		t.Errorf("%.0f allocations with a short history, and %.0f with a long one", short, long)

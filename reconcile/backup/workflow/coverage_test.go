@@ -1,4 +1,4 @@
-package workflow
+package workflow_test
 
 import (
 	"slices"
@@ -7,9 +7,13 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/data/volumestatus"
+	"github.com/gitopsd/gitopsd/reconcile/backup/workflow"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
+	"github.com/gitopsd/gitopsd/reconcile/volumes/coverage"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -18,7 +22,7 @@ var defaultPolicy = manifest.Backup{Default: true, MaxSize: 1000, Cron: "@daily"
 func (w *world) expectData(want string) {
 	w.Helper()
 	var got []string
-	for _, d := range DataStatuses(w.view(), w.now, DataItems(w.view(), func(string) bool { return true }), nil) {
+	for _, d := range volumestatus.DataStatuses(w.view(), w.now, volumestatus.DataItems(w.view(), func(string) bool { return true }), nil) {
 		got = append(got, d.Name+"="+string(d.State))
 	}
 	if strings.Join(got, " ") != want {
@@ -35,7 +39,7 @@ func TestDefaultStopsOneStackAtATime(t *testing.T) {
   web web:1
 wiki
   wiki wiki:1 bind=/srv/wiki`)
-	w.apply(state.Item{Repositories.Set("nas", api.Repository{StateRecipient: "key"})})
+	w.apply(state.Item{volumes.Repositories.Set("nas", api.Repository{StateRecipient: "key"})})
 	w.expectData("/etc/localtime=excluded /srv/shop=unsaved /srv/wiki=unsaved shop_data=unsaved")
 	const phases = "measuring preparing snapshotting "
 	const shop, wiki, clusterState = phases + "app:1 db:1 worker:1 ", phases + "wiki:1 ", "snapshotting"
@@ -46,12 +50,12 @@ wiki
 			t.Errorf("got %q", got)
 		}
 	}
-	if parts := PartsOf(w.view(), "shop"); len(parts) != 2 {
+	if parts := coverage.PartsOf(w.view(), "shop"); len(parts) != 2 {
 		t.Errorf("each directory must be saved once: %+v", parts)
 	}
 	w.expectNotice("")
 	w.expectData("/etc/localtime=excluded /srv/shop=saved /srv/wiki=saved shop_data=saved")
-	w.fails = Snapshotting
+	w.fails = volumes.Snapshotting
 	w.run(24 * time.Hour)
 	w.expectData("/etc/localtime=excluded /srv/shop=at-risk /srv/wiki=at-risk shop_data=at-risk")
 }
@@ -61,7 +65,7 @@ func TestLargeDirectoryIsLeftOutUntilIncluded(t *testing.T) {
 	w := newWorld(t, defaultPolicy, text)
 	night := func(bytes int64, trace, notice string) {
 		t.Helper()
-		w.sizes = map[string]Size{"n1/bind/srv/media": {Bytes: bytes}}
+		w.sizes = map[string]volumes.Size{"n1/bind/srv/media": {Bytes: bytes}}
 		w.run(24 * time.Hour)
 		w.expect(trace, status.Healthy)
 		w.expectNotice(notice)
@@ -72,7 +76,7 @@ func TestLargeDirectoryIsLeftOutUntilIncluded(t *testing.T) {
 	night(9000, "measuring snapshotting", catalog.BackupLeftOut)
 	night(9000, "measuring snapshotting", catalog.BackupLeftOut)
 	w.expectData("/srv/media=unsaved")
-	if parts := PartsOf(w.view(), "shop"); len(parts) != 1 || len(withoutTooLarge(parts)) > 0 {
+	if parts := coverage.PartsOf(w.view(), "shop"); len(parts) != 1 || len(coverage.WithoutTooLarge(parts)) > 0 {
 		t.Errorf("only its earlier snapshots must remain available: %+v", parts)
 	}
 	w.policy.Include = []string{"/data"}
@@ -83,7 +87,7 @@ func TestLargeDirectoryIsLeftOutUntilIncluded(t *testing.T) {
 func TestOwnPolicyGetsHostPathsOnRequest(t *testing.T) {
 	for want, policy := range []manifest.Backup{{}, {MaxSize: 1000}} {
 		w := newWorld(t, policy, "shop\n  db db:1 bind=/srv/db")
-		if got := len(PartsOf(w.view(), "shop")); got != want {
+		if got := len(coverage.PartsOf(w.view(), "shop")); got != want {
 			t.Errorf("%+v has %d parts, want %d", policy, got, want)
 		}
 	}
@@ -98,16 +102,16 @@ func TestStacksThatShareAHostPathRecoverInAnyOrder(t *testing.T) {
 		w.apply(state.Item{state.Delete[state.Node]("n1", lost.Version)})
 		w.run(0)
 		for _, stack := range order {
-			part := PartsOf(w.view(), stack)[0]
+			part := coverage.PartsOf(w.view(), stack)[0]
 			use := api.SnapshotUse{Snapshot: "0123abcd", Service: part.Service}
 			for _, vol := range part.Volumes {
-				use.Volumes = append(use.Volumes, Key(vol))
+				use.Volumes = append(use.Volumes, volumes.Key(vol))
 			}
-			op, err := PlanRecovery(w.view(), w.now, stack, Recovery{SnapshotSelection: api.SnapshotSelection{Items: []api.SnapshotUse{use}}})
+			op, err := workflow.PlanRecovery(w.view(), w.now, stack, workflow.Recovery{SnapshotSelection: api.SnapshotSelection{Items: []api.SnapshotUse{use}}})
 			w.must(err)
 			op.ID = stack
 			w.trace = nil
-			w.apply(state.Item{Create(op, w.now)})
+			w.apply(state.Item{volumes.CreateOperation(op, w.now)})
 			w.run(0)
 			if w.view().Volumes.Has("n1/bind/srv/both") && !slices.Equal(w.trace, []string{"preparing", "swapping"}) {
 				t.Errorf("%v: before the shared path is back: %v", order, w.trace)

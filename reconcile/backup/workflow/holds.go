@@ -6,47 +6,31 @@ import (
 	"strings"
 	"time"
 
-	"github.com/gitopsd/gitopsd/cluster/disk/volumeid"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/decide"
+	"github.com/gitopsd/gitopsd/reconcile/operate/checkpoint"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/release/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
 	"github.com/gitopsd/gitopsd/reconcile/volumes"
+	"github.com/gitopsd/gitopsd/reconcile/volumes/coverage"
+	"github.com/gitopsd/gitopsd/reconcile/volumes/identity"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // This file derives the holds of an operation from its phase and from the users of its volumes.
 
-// usersOf returns the keys of the services that use a volume or still have a task on it.
-func usersOf(v *state.View, vol state.Volume) []string {
-	services, tasks := volumes.Users(v, Key(vol))
-	for _, id := range tasks {
-		services = append(services, v.Tasks.Ref(id).Value.Key())
-	}
-	slices.Sort(services)
-	return slices.Compact(services)
-}
-
-// usersIn returns the keys of the services that the operation stops for a volume of a part.
-func (op *Operation) usersIn(v *state.View, part Part, vol state.Volume) []string {
-	if part.HostPaths[vol.Name] != "" {
-		return hostPathUsers(v, op, part, vol)
-	}
-	return usersOf(v, vol)
-}
-
 // holdsOf returns, by stack, the holds that an operation needs while services are stopped.
-func holdsOf(v *state.View, op *Operation) map[string]state.Hold {
-	holds, loading := map[string]state.Hold{}, loadingServices(v, op)
+func holdsOf(v *state.View, op *volumes.Operation) map[string]state.Hold {
+	holds, loading := map[string]state.Hold{}, LoadingServices(v, op)
 	add := func(stack string, target state.HoldTarget) {
 		h := holds[stack]
 		h.Reason = state.Reason{ID: catalog.VolumeHeld, Message: "stopped for volume " + string(op.Kind) + " " + op.ID}
 		if op.IsOnlyProof() {
 			h.Reason.Message = "stopped for its rollback"
 		}
-		if op.Kind == Backup && op.Trigger != Prune {
+		if op.Kind == volumes.Backup && op.Trigger != volumes.Prune {
 			h.Backup = op.ID
 		}
 		if !loading[state.ServiceKey(stack, target.Service)] && !slices.Contains(h.Targets, target) {
@@ -57,12 +41,12 @@ func holdsOf(v *state.View, op *Operation) map[string]state.Hold {
 	add(op.Stack, state.HoldTarget{}) // matches nothing, unlike an empty list
 	var locked []string
 	for _, part := range op.Parts {
-		if !op.stops(part) {
+		if !op.Stops(part) {
 			continue
 		}
 		for _, vol := range part.Volumes {
-			locked = append(locked, Key(vol))
-			for _, key := range op.usersIn(v, part, vol) {
+			locked = append(locked, volumes.Key(vol))
+			for _, key := range coverage.UsersIn(v, op, part, vol) {
 				stack, service, _ := strings.Cut(key, "/")
 				target := state.HoldTarget{Service: service, Node: vol.Node}
 				if service == vol.Service { // with volumes_from, every slot mounts it
@@ -75,7 +59,7 @@ func holdsOf(v *state.View, op *Operation) map[string]state.Hold {
 	for _, vol := range op.Lost { // its record is on one of the two nodes
 		here := vol
 		here.Node = op.Parts[0].Node
-		for _, key := range append(usersOf(v, vol), usersOf(v, here)...) {
+		for _, key := range append(coverage.UsersOf(v, vol), coverage.UsersOf(v, here)...) {
 			stack, service, _ := strings.Cut(key, "/")
 			for _, node := range []string{vol.Node, here.Node} {
 				target := state.HoldTarget{Service: service, Node: node}
@@ -91,41 +75,41 @@ func holdsOf(v *state.View, op *Operation) map[string]state.Hold {
 	}
 	own := holds[op.Stack]
 	own.SkipHooks = op.Rollback != nil
-	if op.Phase != Loading {
+	if op.Phase != volumes.Loading {
 		own.Volumes = locked
 	}
-	own.Isolates = op.loadsDump() && op.Phase != Stopping && !op.releasesClients(v)
+	own.Isolates = op.LoadsDump() && op.Phase != volumes.Stopping && !op.ReleasesClients(v)
 	holds[op.Stack] = own
 	return holds
 }
 
 // clientsOf returns the services that must stop because they could write over the network: to a
 // database that is being loaded, or with the code that is being rolled back.
-func clientsOf(v *state.View, op *Operation) []string {
+func clientsOf(v *state.View, op *volumes.Operation) []string {
 	_, failed, _ := strings.Cut(op.Undoes, "/")
-	if failed != "" && !slices.ContainsFunc(op.Parts, func(p Part) bool { return p.Service == failed }) { // it has no files
+	if failed != "" && !slices.ContainsFunc(op.Parts, func(p volumes.Part) bool { return p.Service == failed }) { // it has no files
 		return []string{failed}
 	}
-	if op.Rollback == nil && !op.loadsDump() || op.releasesClients(v) {
+	if op.Rollback == nil && !op.LoadsDump() || op.ReleasesClients(v) {
 		return nil
 	}
-	_, rel := applied(v, op.Stack)
+	_, rel := coverage.Applied(v, op.Stack)
 	names := rel.Names()
 	if op.Rollback == nil {
 		return names
 	}
 	old, _ := v.Releases.Get(op.Rollback.Release)
-	if op.Phase == RollingBack {
+	if op.Phase == volumes.RollingBack {
 		names = append(names, old.Value.Names()...)
 	}
 	return slices.DeleteFunc(names, func(name string) bool { // it still stops if its own data is restored
-		return rel.Services[name] == old.Value.Services[name] && isSharedDatabase(v, state.ServiceKey(op.Stack, name))
+		return rel.Services[name] == old.Value.Services[name] && checkpoint.IsSharedDatabase(v, state.ServiceKey(op.Stack, name))
 	})
 }
 
-// loadingServices returns the keys of the services that must run so that dumps can be loaded.
-func loadingServices(v *state.View, op *Operation) map[string]bool {
-	_, rel := applied(v, op.Stack)
+// LoadingServices returns the keys of the services that must run so that dumps can be loaded.
+func LoadingServices(v *state.View, op *volumes.Operation) map[string]bool {
+	_, rel := coverage.Applied(v, op.Stack)
 	needed := map[string]bool{}
 	var add func(service string)
 	add = func(service string) {
@@ -137,7 +121,7 @@ func loadingServices(v *state.View, op *Operation) map[string]bool {
 		}
 	}
 	for _, part := range op.Parts {
-		if op.Phase == Loading && part.Snapshot.Dump {
+		if op.Phase == volumes.Loading && part.Snapshot.Dump {
 			add(part.Service)
 		}
 	}
@@ -145,15 +129,15 @@ func loadingServices(v *state.View, op *Operation) map[string]bool {
 }
 
 // exposedLoad returns a warning if clients could reach a service while its dump is loaded, or "".
-func exposedLoad(v *state.View, op *Operation) string {
-	_, rel := applied(v, op.Stack)
+func exposedLoad(v *state.View, op *volumes.Operation) string {
+	_, rel := coverage.Applied(v, op.Stack)
 	for _, part := range op.Parts {
 		spec := v.ServiceSpec(rel.Services[part.Service])
 		isOnLAN := slices.ContainsFunc(spec.Networks, func(at manifest.Attachment) bool {
 			n, _ := v.Networks.Get(at.Network)
 			return n.Value.Macvlan != nil
 		})
-		if op.Kind == Restore && part.Snapshot.Dump && (isOnLAN || spec.NetworkMode == "host") {
+		if op.Kind == volumes.Restore && part.Snapshot.Dump && (isOnLAN || spec.NetworkMode == "host") {
 			return part.Service + " is on the host's network or a macvlan network, where clients can reach it during the load"
 		}
 	}
@@ -161,12 +145,12 @@ func exposedLoad(v *state.View, op *Operation) string {
 }
 
 // syncHolds returns the changes that make the stored holds of an operation match its phase.
-func syncHolds(v *state.View, op *Operation) (item state.Item) {
+func syncHolds(v *state.View, op *volumes.Operation) (item state.Item) {
 	if op.HeldAt.IsZero() {
 		return nil
 	}
 	owner, want := "volume-"+op.ID, map[string]state.Hold{}
-	if op.isHolding() {
+	if op.IsHolding() {
 		want = holdsOf(v, op)
 	}
 	for name, e := range state.Holds.All(v) {
@@ -183,27 +167,27 @@ func syncHolds(v *state.View, op *Operation) (item state.Item) {
 	return item
 }
 
-// runningTasks returns the tasks that the operation has yet to stop.
-func runningTasks(v *state.View, op *Operation) (tasks []state.Task) {
+// RunningTasks returns the tasks that the operation has yet to stop.
+func RunningTasks(v *state.View, op *volumes.Operation) (tasks []state.Task) {
 	holds := holdsOf(v, op)
 	for _, stack := range state.Keys(holds) {
 		tasks = append(tasks, deployment.UnstoppedTasks(v, stack, holds[stack])...)
 	}
 	// A lost node never confirms a stop. Its tasks matter only if the data is there.
 	return slices.DeleteFunc(tasks, func(t state.Task) bool {
-		return !IsReachable(v, t.Node) && !slices.Contains(op.Nodes(), t.Node)
+		return !volumes.IsReachable(v, t.Node) && !slices.Contains(op.Nodes(), t.Node)
 	})
 }
 
 // AffectedServices returns the keys of the services on a node whose data the operation reads, or that it will stop.
-func (op *Operation) AffectedServices(v *state.View, node string) []string {
+func AffectedServices(v *state.View, op *volumes.Operation, node string) []string {
 	keys := map[string]bool{}
 	for _, part := range op.Parts {
 		if part.Node == node && len(part.HostPaths) > 0 && len(part.Volumes) > 0 {
 			keys[state.ServiceKey(op.Stack, part.Service)] = true
 		}
 	}
-	for _, t := range runningTasks(v, op) {
+	for _, t := range RunningTasks(v, op) {
 		if t.Node == node {
 			keys[t.Key()] = true
 		}
@@ -212,18 +196,18 @@ func (op *Operation) AffectedServices(v *state.View, node string) []string {
 }
 
 // runningUsers returns the running tasks that mount a volume of the operation.
-func runningUsers(v *state.View, op *Operation) []state.Task {
+func runningUsers(v *state.View, op *volumes.Operation) []state.Task {
 	var users []string
-	for _, vol := range op.volumes() {
-		_, tasks := volumes.Users(v, Key(vol))
+	for _, vol := range op.Volumes() {
+		_, tasks := volumes.Users(v, volumes.Key(vol))
 		users = append(users, tasks...)
 	}
-	return slices.DeleteFunc(runningTasks(v, op), func(t state.Task) bool { return !slices.Contains(users, t.ID) })
+	return slices.DeleteFunc(RunningTasks(v, op), func(t state.Task) bool { return !slices.Contains(users, t.ID) })
 }
 
 // wouldInterruptJob reports whether an operation would stop a job that is running.
-func wouldInterruptJob(v *state.View, op *Operation) bool {
-	return slices.ContainsFunc(runningTasks(v, op), func(t state.Task) bool {
+func wouldInterruptJob(v *state.View, op *volumes.Operation) bool {
+	return slices.ContainsFunc(RunningTasks(v, op), func(t state.Task) bool {
 		r, _ := v.Reports.Get(t.ID)
 		return r.Value.Running() && v.ServiceSpec(t.Spec).Job()
 	})
@@ -232,7 +216,7 @@ func wouldInterruptJob(v *state.View, op *Operation) bool {
 // unlistedService returns a service of the tasks that its stack no longer contains, or "".
 func unlistedService(v *state.View, tasks []state.Task) string {
 	for _, t := range tasks {
-		if _, rel := applied(v, t.Stack); rel.Services[t.Service] == "" && t.Desired != state.DesiredStop {
+		if _, rel := coverage.Applied(v, t.Stack); rel.Services[t.Service] == "" && t.Desired != state.DesiredStop {
 			return t.Key()
 		}
 	}
@@ -240,24 +224,24 @@ func unlistedService(v *state.View, tasks []state.Task) string {
 }
 
 // checkStop returns why the operation must not stop its services, or "".
-func checkStop(v *state.View, op *Operation, now plan.Now) string {
-	tasks := runningTasks(v, op)
+func checkStop(v *state.View, op *volumes.Operation, now plan.Now) string {
+	tasks := RunningTasks(v, op)
 	if key := unlistedService(v, tasks); key != "" {
 		return key + " uses the data but is no longer in Git, so it could not start again; prune it first"
 	}
 	for i := range tasks {
 		node, _ := v.Nodes.Get(tasks[i].Node)
-		if name := missingDataOf(v, tasks[i]); name != "" && op.Kind == Backup && op.Trigger != Update {
+		if name := missingDataOf(v, tasks[i]); name != "" && op.Kind == volumes.Backup && op.Trigger != volumes.Update {
 			return tasks[i].Key() + " could not start again, because the data of " + name + " is missing; see `gitopsctl status`"
 		}
-		keepsFiles := op.Kind != Move && v.ServiceSpec(tasks[i].Spec).ContainerFiles == manifest.KeepFiles
+		keepsFiles := op.Kind != volumes.Move && v.ServiceSpec(tasks[i].Spec).ContainerFiles == manifest.KeepFiles
 		if path := state.FormerPathOf(v, &tasks[i]); path != "" && node.Value.Gone == nil && !keepsFiles {
 			return tasks[i].Key() + " has written to " + path + ", where its data is no longer mounted, " +
 				"and a stop would delete that; see `gitopsctl explain data.moved`"
 		}
 	}
 	var changes state.Item
-	if op.Kind == Move {
+	if op.Kind == volumes.Move {
 		if why := checkDestination(v, op); why != "" { // otherwise the cause would speak as if the data had moved
 			return why
 		}
@@ -274,8 +258,8 @@ func checkStop(v *state.View, op *Operation, now plan.Now) string {
 
 // missingDataOf returns a host path that a task mounts and its node reports as missing, or "".
 func missingDataOf(v *state.View, t state.Task) string {
-	for _, m := range mountsOf(v.ServiceSpec(t.Spec)) {
-		if m.Kind == manifest.MountBind && volumeid.IsMissing(v, state.Volume{Node: t.Node, Kind: m.Kind, Name: m.Source}) {
+	for _, m := range coverage.MountsOf(v.ServiceSpec(t.Spec)) {
+		if m.Kind == manifest.MountBind && identity.IsMissing(v, state.Volume{Node: t.Node, Kind: m.Kind, Name: m.Source}) {
 			return m.Source
 		}
 	}
@@ -291,10 +275,11 @@ func lacksHostPath(v *state.View, service string) bool {
 	return false
 }
 
-const unreadyEnding = " is not ready; see `gitopsctl status`"
+// UnreadyEnding follows the key of a service in the warning of an operation after which it has not come back.
+const UnreadyEnding = " is not ready; see `gitopsctl status`"
 
-// unreadyServices returns the stopped services that have not come back.
-func unreadyServices(v *state.View, op *Operation) (starting, failed []string) {
+// UnreadyServices returns the stopped services that have not come back.
+func UnreadyServices(v *state.View, op *volumes.Operation) (starting, failed []string) {
 	for key, e := range v.Services.Below(op.Stack + "/") {
 		if e.Value.IsUndone && e.Value.Step == state.StepPaused {
 			return nil, []string{key} // what awaits that job stays stopped
@@ -305,10 +290,10 @@ func unreadyServices(v *state.View, op *Operation) (starting, failed []string) {
 	for _, key := range op.Stopped {
 		stack, name, _ := strings.Cut(key, "/")
 		svc, _ := v.Services.Get(key)
-		if _, rel := applied(v, stack); svc.Value.Hold == "" || rel.Services[name] == "" {
+		if _, rel := coverage.Applied(v, stack); svc.Value.Hold == "" || rel.Services[name] == "" {
 			continue
 		}
-		if len(op.Lost) > 0 && needsDataOn(v, key, op.lostNode(), nil) { // another recovery starts it
+		if len(op.Lost) > 0 && needsDataOn(v, key, op.LostNode(), nil) { // another recovery starts it
 			continue
 		}
 		if lacksHostPath(v, key) {
@@ -330,7 +315,7 @@ func unreadyServices(v *state.View, op *Operation) (starting, failed []string) {
 }
 
 // measureDowntime returns the time from the start of the hold until the last task became ready.
-func measureDowntime(v *state.View, op *Operation) (downtime time.Duration) {
+func measureDowntime(v *state.View, op *volumes.Operation) (downtime time.Duration) {
 	for _, key := range op.Stopped {
 		for _, e := range v.TasksOf(key) {
 			downtime = max(downtime, e.Value.Done.Sub(op.HeldAt))
@@ -339,16 +324,16 @@ func measureDowntime(v *state.View, op *Operation) (downtime time.Duration) {
 	return downtime
 }
 
-// specs returns the specs that will run on the operation's volumes afterward, by service key.
-func (op *Operation) specs(v *state.View) map[string]*manifest.Service {
+// specsOf returns the specs that will run on the operation's volumes afterward, by service key.
+func specsOf(v *state.View, op *volumes.Operation) map[string]*manifest.Service {
 	specs := map[string]*manifest.Service{}
-	for _, vol := range op.volumes() {
-		for _, key := range usersOf(v, vol) {
+	for _, vol := range op.Volumes() {
+		for _, key := range coverage.UsersOf(v, vol) {
 			svc, _ := v.Services.Get(key)
-			if op.takesAlong(vol, key) {
+			if op.TakesAlong(vol, key) {
 				specs[key] = v.ServiceSpec(svc.Value.Target)
 			}
-			if next := appliedSpec(v, key); op.Release != "" && specs[key] != nil && next != nil {
+			if next := coverage.AppliedSpec(v, key); op.Release != "" && specs[key] != nil && next != nil {
 				specs[key] = next
 			}
 		}

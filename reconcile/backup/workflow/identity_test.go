@@ -1,4 +1,4 @@
-package workflow
+package workflow_test
 
 import (
 	"os"
@@ -6,20 +6,25 @@ import (
 	"testing"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/data/volumestatus"
 	"github.com/gitopsd/gitopsd/cluster/disk/volume"
 	"github.com/gitopsd/gitopsd/cluster/disk/volumeid"
+	"github.com/gitopsd/gitopsd/reconcile/backup/workflow"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
+	"github.com/gitopsd/gitopsd/reconcile/volumes/coverage"
+	"github.com/gitopsd/gitopsd/reconcile/volumes/identity"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 func TestOnlyASuccessfulRestoreClearsAnIdentity(t *testing.T) {
 	w := newWorld(t, manifest.Backup{Consistency: manifest.ConsistencyDump}, shop)
-	vol := PartsOf(w.view(), "shop")[0].Volumes[0]
-	w.apply(state.Item{volumeid.Put(vol, 0, volumeid.Identity{ID: "a", Problem: "it does not exist"})})
-	for _, w.fails = range []Phase{Swapping, Loading, ""} {
-		w.start(Operation{Kind: Restore, Trigger: Manual})
-		if isMissing := volumeid.IsMissing(w.view(), vol); isMissing != (w.fails != "") {
+	vol := coverage.PartsOf(w.view(), "shop")[0].Volumes[0]
+	w.apply(state.Item{identity.Put(vol, 0, identity.Identity{ID: "a", Problem: "it does not exist"})})
+	for _, w.fails = range []volumes.OperationPhase{volumes.Swapping, volumes.Loading, ""} {
+		w.start(volumes.Operation{Kind: volumes.Restore, Trigger: volumes.Manual})
+		if isMissing := identity.IsMissing(w.view(), vol); isMissing != (w.fails != "") {
 			t.Errorf("after a restore that fails in %q, missing is %t", w.fails, isMissing)
 		}
 	}
@@ -28,42 +33,42 @@ func TestOnlyASuccessfulRestoreClearsAnIdentity(t *testing.T) {
 func TestReplacedRepositoryHasNoLastSuccess(t *testing.T) {
 	w := newWorld(t, manifest.Backup{}, shop)
 	nas := api.Repository{Name: "nas", URL: "/nas"}
-	w.apply(state.Item{Repositories.Set("nas", nas)})
-	w.start(Operation{Kind: Backup, Trigger: Manual})
-	if expected := ExpectedSnapshots(w.view(), nas, "n2"); len(expected) > 0 {
+	w.apply(state.Item{volumes.Repositories.Set("nas", nas)})
+	w.start(volumes.Operation{Kind: volumes.Backup, Trigger: volumes.Manual})
+	if expected := workflow.ExpectedSnapshots(w.view(), nas, "n2"); len(expected) > 0 {
 		t.Errorf("the same directory on another node must have %v", expected)
 	}
-	if expected := ExpectedSnapshots(w.view(), api.Repository{Name: "nas", URL: "/new"}, "n2"); len(expected) != 1 {
+	if expected := workflow.ExpectedSnapshots(w.view(), api.Repository{Name: "nas", URL: "/new"}, "n2"); len(expected) != 1 {
 		t.Errorf("another directory must have %v, want the last snapshot", expected)
 	}
-	w.apply(state.Item{AbsentSnapshots.Set("nas", state.Keys(ExpectedSnapshots(w.view(), nas, "n1")))})
+	w.apply(state.Item{workflow.AbsentSnapshots.Set("nas", state.Keys(workflow.ExpectedSnapshots(w.view(), nas, "n1")))})
 	w.run(0)
-	if w.expectNotice(catalog.BackupSnapshotMissing); !Backups(w.view(), w.now, "shop")[0].LastSuccess.IsZero() {
+	if w.expectNotice(catalog.BackupSnapshotMissing); !volumestatus.Backups(w.view(), w.now, "shop")[0].LastSuccess.IsZero() {
 		t.Error("the status shows a success")
 	}
-	w.start(Operation{Kind: Backup, Trigger: Manual})
-	if w.expectNotice(""); Backups(w.view(), w.now, "shop")[0].LastSuccess.IsZero() {
+	w.start(volumes.Operation{Kind: volumes.Backup, Trigger: volumes.Manual})
+	if w.expectNotice(""); volumestatus.Backups(w.view(), w.now, "shop")[0].LastSuccess.IsZero() {
 		t.Error("the status shows no success after a new backup")
 	}
 }
 
 func TestUnmountedRepositoryHasNoLastSuccess(t *testing.T) {
 	w := newWorld(t, manifest.Backup{}, shop)
-	w.apply(state.Item{Repositories.Set("nas", api.Repository{Name: "nas", URL: "/nas"})})
-	w.start(Operation{Kind: Backup, Trigger: Manual})
+	w.apply(state.Item{volumes.Repositories.Set("nas", api.Repository{Name: "nas", URL: "/nas"})})
+	w.start(volumes.Operation{Kind: volumes.Backup, Trigger: volumes.Manual})
 	for _, tt := range []struct {
 		node      string
 		unmounted bool
 		notice    string
 	}{{"n2", true, ""}, {"n1", true, catalog.BackupSnapshotMissing}, {"n1", false, ""}} {
 		lacks := func(dir, _ string) bool { return dir == "/nas" && tt.unmounted }
-		w.apply(SurveyDirectories(w.view(), tt.node, lacks)...)
+		w.apply(workflow.SurveyDirectories(w.view(), tt.node, lacks)...)
 		w.run(0)
 		w.expectNotice(tt.notice)
-		if b := Backups(w.view(), w.now, "shop")[0]; b.SnapshotMissing != (tt.notice != "") {
+		if b := volumestatus.Backups(w.view(), w.now, "shop")[0]; b.SnapshotMissing != (tt.notice != "") {
 			t.Errorf("%+v: the status is %+v", tt, b)
 		}
-		if again := SurveyDirectories(w.view(), tt.node, lacks); len(again) > 0 {
+		if again := workflow.SurveyDirectories(w.view(), tt.node, lacks); len(again) > 0 {
 			t.Errorf("%+v: a second survey changes %v", tt, again)
 		}
 	}
@@ -73,22 +78,22 @@ func TestUnmountedRepositoryHasNoLastSuccess(t *testing.T) {
 func TestDataIsExpectedFromTheEntryThatPutsItInPlace(t *testing.T) {
 	for name, bring := range map[string]func(*world, state.Volume) (node string){
 		"restore": func(w *world, vol state.Volume) string {
-			w.start(Operation{Kind: Restore, Trigger: Manual})
+			w.start(volumes.Operation{Kind: volumes.Restore, Trigger: volumes.Manual})
 			return vol.Node
 		},
 		"move": func(w *world, vol state.Volume) string {
-			op, err := PlanMove(w.view(), w.now, Key(vol), "n2")
+			op, err := workflow.PlanMove(w.view(), w.now, volumes.Key(vol), "n2")
 			w.must(err)
 			w.start(op)
 			return "n2"
 		},
 		"failover": func(w *world, vol state.Volume) string {
-			w.apply(Group{vol}.Reassign(w.view(), "n2"))
+			w.apply(workflow.Reassign(w.view(), volumes.Group{vol}, "n2"))
 			return "n2"
 		},
 	} {
 		w, disk := newWorld(t, manifest.Backup{}, "shop\n  db db:1 volume=data"), t.TempDir()
-		vol := PartsOf(w.view(), "shop")[0].Volumes[0]
+		vol := coverage.PartsOf(w.view(), "shop")[0].Volumes[0]
 		vol.Node = bring(w, vol)
 		if volumeid.Check(w.view(), disk, "", vol) == nil {
 			t.Errorf("after a %s, an empty disk passes", name)
@@ -102,8 +107,8 @@ func TestDataIsExpectedFromTheEntryThatPutsItInPlace(t *testing.T) {
 
 func TestMoveToItsOwnNodeAdvisesNoDeletion(t *testing.T) {
 	w := newWorld(t, manifest.Backup{}, shop)
-	vol := PartsOf(w.view(), "shop")[0].Volumes[0]
-	if _, err := PlanMove(w.view(), w.now, Key(vol), vol.Node); err == nil || strings.Contains(err.Error(), "volume rm") {
+	vol := coverage.PartsOf(w.view(), "shop")[0].Volumes[0]
+	if _, err := workflow.PlanMove(w.view(), w.now, volumes.Key(vol), vol.Node); err == nil || strings.Contains(err.Error(), "volume rm") {
 		t.Errorf("got %v, want a refusal that keeps the only copy", err)
 	}
 }
@@ -112,14 +117,14 @@ func TestFailedMoveOfAVolumeWithoutDataAdvisesToForgetIt(t *testing.T) {
 	for _, hasData := range []bool{false, true} {
 		w := newWorld(t, manifest.Backup{}, "shop\n  db db:1 volume=data")
 		vol := state.Volume{Node: "n1", Kind: manifest.MountVolume, Name: "shop_unused", Stack: "shop", Own: true}
-		if w.apply(state.Item{state.Set(Key(vol), vol)}); hasData {
-			w.apply(state.Item{volumeid.Put(vol, 0, volumeid.Identity{ID: "a"})})
+		if w.apply(state.Item{state.Set(volumes.Key(vol), vol)}); hasData {
+			w.apply(state.Item{identity.Put(vol, 0, identity.Identity{ID: "a"})})
 		}
-		op, err := PlanMove(w.view(), w.now, Key(vol), "n2")
+		op, err := workflow.PlanMove(w.view(), w.now, volumes.Key(vol), "n2")
 		w.must(err)
-		w.fails = Syncing
+		w.fails = volumes.Syncing
 		w.start(op)
-		if got := All(w.view())[0].Value.Error; got == "" || strings.Contains(got, "volume forget") == hasData {
+		if got := volumes.AllOperations(w.view())[0].Value.Error; got == "" || strings.Contains(got, "volume forget") == hasData {
 			t.Errorf("with data %t, the error is %q", hasData, got)
 		}
 	}
@@ -127,13 +132,13 @@ func TestFailedMoveOfAVolumeWithoutDataAdvisesToForgetIt(t *testing.T) {
 
 func TestOnlyFaultsOfTheRepositoryNameIt(t *testing.T) {
 	w := newWorld(t, manifest.Backup{}, shop)
-	w.apply(state.Item{Repositories.Set("nas", api.Repository{Name: "nas", URL: "/nas"})})
-	w.start(Operation{Kind: Backup, Trigger: Manual})
-	w.apply(SurveyDirectories(w.view(), "n1", func(string, string) bool { return true })...)
-	w.fails = Preparing
+	w.apply(state.Item{volumes.Repositories.Set("nas", api.Repository{Name: "nas", URL: "/nas"})})
+	w.start(volumes.Operation{Kind: volumes.Backup, Trigger: volumes.Manual})
+	w.apply(workflow.SurveyDirectories(w.view(), "n1", func(string, string) bool { return true })...)
+	w.fails = volumes.Preparing
 	for _, w.isUnreachable = range []bool{true, false} {
-		w.start(Operation{Kind: Backup, Trigger: Manual})
-		got := Notices(w.view(), w.now)
+		w.start(volumes.Operation{Kind: volumes.Backup, Trigger: volumes.Manual})
+		got := volumestatus.Notices(w.view(), w.now)
 		if len(got) != 2 || (got[0].Repository == "nas on n1") != w.isUnreachable || got[1].Repository != "nas on n1" {
 			t.Errorf("unreachable is %t: got %+v", w.isUnreachable, got)
 		}

@@ -1,4 +1,4 @@
-package workflow
+package workflow_test
 
 import (
 	"slices"
@@ -6,13 +6,15 @@ import (
 	"testing"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/data/volumestatus"
+	"github.com/gitopsd/gitopsd/reconcile/backup/workflow"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-func namedPart(source string, names ...string) Part {
-	part := Part{BackupOrigin: state.BackupOrigin{Source: source, Service: "db"}}
+func namedPart(source string, names ...string) volumes.Part {
+	part := volumes.Part{BackupOrigin: state.BackupOrigin{Source: source, Service: "db"}}
 	for _, name := range names {
 		part.Volumes = append(part.Volumes, state.Volume{Kind: manifest.MountVolume, Name: name, Stack: "shop"})
 	}
@@ -25,7 +27,7 @@ func TestOnlyTheOwnerOfAVolumeInheritsItsSnapshots(t *testing.T) {
 	hostPath.InPlace = true
 	hostPath.Volumes = []state.Volume{{Kind: manifest.MountBind, Name: "/srv", Stack: "shop"}}
 	for name, tt := range map[string]struct {
-		part Part
+		part volumes.Part
 		want bool
 	}{
 		"the volume":                {namedPart("git", "old_data"), true},
@@ -35,7 +37,7 @@ func TestOnlyTheOwnerOfAVolumeInheritsItsSnapshots(t *testing.T) {
 		"a preview":                 {namedPart("git#1", "old_data"), false},
 		"a host path":               {hostPath, false},
 	} {
-		if got := (&Operation{Stack: "shop"}).MayUse(tt.part, s); got != tt.want {
+		if got := (&volumes.Operation{Stack: "shop"}).MayUse(tt.part, s); got != tt.want {
 			t.Errorf("%s: got %t", name, got)
 		}
 	}
@@ -59,8 +61,8 @@ func TestRetentionTakesOverOnlyFromServicesThatAreGone(t *testing.T) {
 		snapshot("other-source", "team", "old", "db", "volume:data"),
 		latest,
 	}
-	series := JoinSeries(w.view(), "shop", namedPart("git", "old_data"), all)
-	got := Expired(series, latest, manifest.Backup{KeepLast: 1})
+	series := workflow.JoinSeries(w.view(), "shop", namedPart("git", "old_data"), all)
+	got := workflow.Expired(series, latest, manifest.Backup{KeepLast: 1})
 	if want := []string{"renamed-service", "renamed-stack"}; !slices.Equal(got, want) {
 		t.Errorf("expired %v, want %v", got, want)
 	}
@@ -69,15 +71,15 @@ func TestRetentionTakesOverOnlyFromServicesThatAreGone(t *testing.T) {
 func TestLastResultFollowsItsVolume(t *testing.T) {
 	for _, repository := range []string{"nas", "other"} {
 		w := newWorld(t, manifest.Backup{}, shop)
-		w.start(Operation{Kind: Backup, Trigger: Manual})
-		want := Backups(w.view(), w.now, "shop")[0].Snapshot
+		w.start(volumes.Operation{Kind: volumes.Backup, Trigger: volumes.Manual})
+		want := volumestatus.Backups(w.view(), w.now, "shop")[0].Snapshot
 		w.push("b", "shop\n  store db:1 volume=data\n  web web:1")
 		w.policy.Repository = repository
 		w.push("c", shop)
 		if repository != "nas" {
 			want = ""
 		}
-		if got := Backups(w.view(), w.now, "shop")[0].Snapshot; got != want {
+		if got := volumestatus.Backups(w.view(), w.now, "shop")[0].Snapshot; got != want {
 			t.Errorf("in %s, the last snapshot is %q, want %q", repository, got, want)
 		}
 		node, _ := w.view().Nodes.Get("n1")

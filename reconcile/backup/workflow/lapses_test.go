@@ -1,4 +1,4 @@
-package workflow
+package workflow_test
 
 import (
 	"fmt"
@@ -7,8 +7,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/backup/workflow"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
+	"github.com/gitopsd/gitopsd/reconcile/volumes/coverage"
 )
 
 func TestDataThatIsNoLongerSavedIsNamed(t *testing.T) {
@@ -28,7 +31,7 @@ func TestDataThatIsNoLongerSavedIsNamed(t *testing.T) {
 			w.push("include", text)
 			w.run(24 * time.Hour)
 		} else {
-			w.run(lapseTime)
+			w.run(workflow.LapseTime)
 		}
 		w.expectNotice("")
 	}
@@ -44,8 +47,8 @@ func TestParentMountOfAnotherStackStopsOnlyForItsOwnBackup(t *testing.T) {
 
 func TestSecondNameOfADirectoryStopsForItsRestore(t *testing.T) {
 	w := newWorld(t, defaultPolicy, "shop\n  db db:1 bind=/srv/shop\nwiki\n  wiki wiki:1 bind=/link/shop")
-	w.apply(state.Item{HostLinks.OnNode("n1").Set("/link/shop", "/srv/shop")})
-	w.start(Operation{Kind: Restore, Trigger: Manual})
+	w.apply(state.Item{coverage.HostLinks.OnNode("n1").Set("/link/shop", "/srv/shop")})
+	w.start(volumes.Operation{Kind: volumes.Restore, Trigger: volumes.Manual})
 	if !slices.Contains(w.trace, "wiki:1") {
 		t.Errorf("got %q", w.trace)
 	}

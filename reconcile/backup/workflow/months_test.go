@@ -1,4 +1,4 @@
-package workflow
+package workflow_test
 
 import (
 	"strings"

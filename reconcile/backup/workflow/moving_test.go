@@ -1,4 +1,4 @@
-package workflow
+package workflow_test
 
 import (
 	"fmt"
@@ -7,11 +7,15 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/data/volumestatus"
 	"github.com/gitopsd/gitopsd/fixtures/kit/scenario"
 	"github.com/gitopsd/gitopsd/reconcile/accept"
+	"github.com/gitopsd/gitopsd/reconcile/backup/workflow"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/decide"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
+	"github.com/gitopsd/gitopsd/reconcile/volumes/coverage"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -31,7 +35,7 @@ func newMovingWorld(t *testing.T, text string, policy *manifest.Backup) *world {
 	w := newWorld(t, manifest.Backup{}, "wiki\n  web web:1")
 	for id, e := range w.view().Nodes.All() {
 		e.Value.Restricted = true
-		w.apply(state.Item{state.Set(id, e.Value), Repositories.Set("of-"+id, api.Repository{URL: "/of-" + id})})
+		w.apply(state.Item{state.Set(id, e.Value), volumes.Repositories.Set("of-"+id, api.Repository{URL: "/of-" + id})})
 	}
 	w.pushTo("b", withTag(text, "1"), "n1", policy)
 	return w
@@ -54,9 +58,9 @@ func (w *world) pushTo(commit, text, node string, policy *manifest.Backup) {
 	w.run(0)
 }
 
-func (w *world) planMoveToN2() Operation {
+func (w *world) planMoveToN2() volumes.Operation {
 	w.Helper()
-	op, err := PlanMove(w.view(), w.now, "n1/volume/shop_data", "n2")
+	op, err := workflow.PlanMove(w.view(), w.now, "n1/volume/shop_data", "n2")
 	w.must(err)
 	return op
 }
@@ -65,15 +69,15 @@ func (w *world) planMoveToN2() Operation {
 func (w *world) expectRepositories(want string) {
 	w.Helper()
 	var got []string
-	for _, p := range CandidatesOf(w.view(), "shop") {
+	for _, p := range coverage.CandidatesOf(w.view(), "shop") {
 		got = append(got, p.Node+":"+p.Policy.Repository)
 	}
 	if strings.Join(got, " ") != want {
 		w.Errorf("the parts are %q, want %q", got, want)
 	}
-	for _, e := range All(w.view()) {
+	for _, e := range volumes.AllOperations(w.view()) {
 		for _, p := range e.Value.Parts {
-			if e.Value.Kind == Backup && p.Policy.Repository != "of-"+p.Node {
+			if e.Value.Kind == volumes.Backup && p.Policy.Repository != "of-"+p.Node {
 				w.Errorf("a backup (%s) has given %s repository %s", e.Value.Trigger, p.Node, p.Policy.Repository)
 			}
 		}
@@ -81,8 +85,8 @@ func (w *world) expectRepositories(want string) {
 }
 
 func (w *world) countBackups(trigger string) (count int) {
-	for _, e := range All(w.view()) {
-		if op := e.Value; op.Kind == Backup && op.Trigger == trigger && op.IsDecided() && op.Error == "" {
+	for _, e := range volumes.AllOperations(w.view()) {
+		if op := e.Value; op.Kind == volumes.Backup && op.Trigger == trigger && op.IsDecided() && op.Error == "" {
 			count++
 		}
 	}
@@ -119,7 +123,7 @@ func TestWaitingStackKeepsItsPolicyUntilItsDataHasMoved(t *testing.T) {
 func TestRefusedMoveOfAListedStackNamesTheEdit(t *testing.T) {
 	for _, to := range []string{"n2", ""} { // a drain names no node
 		w := newMovingWorld(t, placements["listed"], nil)
-		_, err := PlanMove(w.view(), w.now, "n1/volume/shop_data", to)
+		_, err := workflow.PlanMove(w.view(), w.now, "n1/volume/shop_data", to)
 		w.expectText(fmt.Sprint(err), "list it for the new node under nodes: in gitops.yaml")
 		if api.KindOf(err) != api.Conflict {
 			t.Errorf("a drain would go on after %v", err)
@@ -135,13 +139,13 @@ func TestSnapshotBeforeAMovingUpdateUsesTheOldRepository(t *testing.T) {
 			next.BeforeUpdate = true
 			w := newMovingWorld(t, text, old)
 			w.pushTo("c", withTag(text, "2"), "n2", next)
-			if got := w.countBackups(Update); got != 1 {
+			if got := w.countBackups(volumes.Update); got != 1 {
 				t.Errorf("%d snapshots precede the update", got)
 			}
 			w.start(w.planMoveToN2())
 			w.expectRepositories("n2:of-n2")
 
-			op, _, err := PlanRollback(w.view(), "shop", "")
+			op, _, err := volumestatus.PlanRollback(w.view(), "shop", "")
 			w.must(err)
 			w.start(op)
 			w.expectText(w.last().Error, "restricted worker n2 may not use repository of-n1")
@@ -167,12 +171,12 @@ func TestWaitingStackWithoutABackupSaysSo(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			text := placements["listed"]
 			w := newMovingWorld(t, text, c.old)
-			e, _ := Repositories.Get(w.view(), "of-n1")
-			w.apply(state.Item{Repositories.Delete("of-n1", e.Version)})
+			e, _ := volumes.Repositories.Get(w.view(), "of-n1")
+			w.apply(state.Item{volumes.Repositories.Delete("of-n1", e.Version)})
 			w.pushTo("c", withTag(text, "1"), "n2", policyFor("of-n2"))
 			w.run(24 * time.Hour)
 			w.expectRepositories(c.parts)
-			w.expectText(fmt.Sprint(Notices(w.view(), w.now)), c.cause)
+			w.expectText(fmt.Sprint(volumestatus.Notices(w.view(), w.now)), c.cause)
 			w.start(w.planMoveToN2())
 			w.run(24 * time.Hour)
 			w.expectNotice("")
@@ -185,9 +189,9 @@ func TestBackupThatWaitsForAMoveUsesTheNewRepository(t *testing.T) {
 	text := placements["listed"]
 	w := newMovingWorld(t, text, policyFor("of-n1"))
 	w.pushTo("c", withTag(text, "1"), "n2", policyFor("of-n2"))
-	w.hangs = Preparing
+	w.hangs = volumes.Preparing
 	w.start(w.planMoveToN2())
-	w.start(Operation{Kind: Backup, Trigger: Manual})
+	w.start(volumes.Operation{Kind: volumes.Backup, Trigger: volumes.Manual})
 	w.hangs = ""
 	w.run(0)
 	w.expectRepositories("n2:of-n2")
@@ -201,7 +205,7 @@ func TestPolicyOfAStackThatStaysAppliesAtOnce(t *testing.T) {
 			next.BeforeUpdate = true
 			w.pushTo("c", withTag(text, "2"), "n1", next)
 			w.expectRepositories("n1:of-n1")
-			if got := w.countBackups(Update); got != 1 {
+			if got := w.countBackups(volumes.Update); got != 1 {
 				t.Errorf("%d snapshots precede the update", got)
 			}
 		})
@@ -211,7 +215,7 @@ func TestPolicyOfAStackThatStaysAppliesAtOnce(t *testing.T) {
 // surveyEmptyDirectories lets each node find that no directory has a snapshot.
 func (w *world) surveyEmptyDirectories() {
 	for node := range w.view().Nodes.All() {
-		w.apply(SurveyDirectories(w.view(), node, func(string, string) bool { return true })...)
+		w.apply(workflow.SurveyDirectories(w.view(), node, func(string, string) bool { return true })...)
 	}
 }
 
@@ -220,17 +224,17 @@ func TestAnotherRepositoryLacksNoSnapshot(t *testing.T) {
 	w, next := newMovingWorld(t, text, policyFor("of-n1")), policyFor("of-n2")
 	next.Verify = &manifest.BackupVerify{Cron: "@daily"}
 	next.Cron = ""
-	w.start(Operation{Kind: Backup, Trigger: Manual})
+	w.start(volumes.Operation{Kind: volumes.Backup, Trigger: volumes.Manual})
 	w.pushTo("c", withTag(text, "1"), "n2", next)
 	w.start(w.planMoveToN2())
 	w.surveyEmptyDirectories()
 	w.run(24 * time.Hour)
 	w.expectNotice("")
 	w.expectData("shop_data=unsaved")
-	if got := ExpectedSnapshots(w.view(), api.Repository{Name: "of-n2"}, "n2"); len(got) > 0 || w.rehearsed != "" {
+	if got := workflow.ExpectedSnapshots(w.view(), api.Repository{Name: "of-n2"}, "n2"); len(got) > 0 || w.rehearsed != "" {
 		t.Errorf("the new repository must have %v, and %q was rehearsed", got, w.rehearsed)
 	}
-	w.start(Operation{Kind: Backup, Trigger: Manual})
+	w.start(volumes.Operation{Kind: volumes.Backup, Trigger: volumes.Manual})
 	w.surveyEmptyDirectories()
 	w.expectNotice(catalog.BackupSnapshotMissing)
 }
@@ -238,10 +242,10 @@ func TestAnotherRepositoryLacksNoSnapshot(t *testing.T) {
 func TestEachReplicaStartsAnewInAnotherRepository(t *testing.T) {
 	const text = "shop\n  db db:TAG replicas=2 anonymous=/data node=NODE"
 	w := newMovingWorld(t, text, policyFor("nas"))
-	w.start(Operation{Kind: Backup, Trigger: Manual, Parts: PartsOf(w.view(), "shop")[1:]})
+	w.start(volumes.Operation{Kind: volumes.Backup, Trigger: volumes.Manual, Parts: coverage.PartsOf(w.view(), "shop")[1:]})
 	w.pushTo("c", withTag(text, "1"), "n1", policyFor("of-n1"))
-	w.start(Operation{Kind: Backup, Trigger: Manual, Parts: PartsOf(w.view(), "shop")[:1]})
-	if got := Backups(w.view(), w.now, "shop"); got[0].Snapshot == "" || got[1].Snapshot != "" {
+	w.start(volumes.Operation{Kind: volumes.Backup, Trigger: volumes.Manual, Parts: coverage.PartsOf(w.view(), "shop")[:1]})
+	if got := volumestatus.Backups(w.view(), w.now, "shop"); got[0].Snapshot == "" || got[1].Snapshot != "" {
 		t.Errorf("got %+v, want a snapshot of only the first replica", got)
 	}
 }
@@ -249,11 +253,11 @@ func TestEachReplicaStartsAnewInAnotherRepository(t *testing.T) {
 func TestDirectoryOfTheNewNodeLacksTheSnapshotBecauseOfTheMove(t *testing.T) {
 	text := placements["listed"]
 	w := newMovingWorld(t, text, policyFor("of-n1"))
-	w.start(Operation{Kind: Backup, Trigger: Manual})
+	w.start(volumes.Operation{Kind: volumes.Backup, Trigger: volumes.Manual})
 	w.pushTo("c", withTag(text, "1"), "n2", policyFor("of-n1"))
 	w.start(w.planMoveToN2())
 	w.surveyEmptyDirectories()
-	w.expectText(fmt.Sprint(Notices(w.view(), w.now)), "its data has moved from n1")
+	w.expectText(fmt.Sprint(volumestatus.Notices(w.view(), w.now)), "its data has moved from n1")
 }
 
 func TestPlanOfAnotherSourceLeavesOutAWaitingMove(t *testing.T) {

@@ -5,14 +5,15 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/disk/volumeid"
 	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/decide"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/volumes"
+	"github.com/gitopsd/gitopsd/reconcile/volumes/coverage"
+	"github.com/gitopsd/gitopsd/reconcile/volumes/identity"
 	"github.com/gitopsd/gitopsd/reconcile/volumes/machine"
+	"github.com/gitopsd/gitopsd/reconcile/volumes/refuse"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -23,28 +24,30 @@ import (
 
 // Recovery is a request to restore the volumes of a lost node.
 type Recovery struct {
-	api.SnapshotSelection
+	volumes.SnapshotSelection
 	To    string // ID of the new node; empty selects one that fits
 	Force bool   // volumes without a snapshot may start empty
 }
 
 // PlanRecovery returns the restore that takes over the selected volumes, and those that must be on the
 // same node.
-func PlanRecovery(v *state.View, now plan.Now, stack string, in Recovery) (op Operation, err error) {
-	op = Operation{Kind: Restore, Trigger: Manual, Stack: stack, Foreign: in.Repository != "", Existing: in.Existing}
+func PlanRecovery(v *state.View, now plan.Now, stack string, in Recovery) (op volumes.Operation, err error) {
+	op = volumes.Operation{
+		Kind: volumes.Restore, Trigger: volumes.Manual, Stack: stack, Foreign: in.Repository != "", Existing: in.Existing,
+	}
 	if op.Parts, err = SelectParts(v, stack, in.SnapshotSelection); err != nil {
 		return op, err
 	}
 	if err := checkLost(v, op.Parts); err != nil {
 		return op, err
 	}
-	from, restored := op.Parts[0].Node, op.volumes()
+	from, restored := op.Parts[0].Node, op.Volumes()
 	var group []state.Volume
 	var empty []string
 	ownGroup, isLeftOut := recoveryRules(v, stack)
 	for _, first := range restored {
 		for _, vol := range ownGroup(first) {
-			if slices.ContainsFunc(group, func(other state.Volume) bool { return Key(other) == Key(vol) }) {
+			if slices.ContainsFunc(group, func(other state.Volume) bool { return volumes.Key(other) == volumes.Key(vol) }) {
 				continue
 			}
 			isRestored := slices.ContainsFunc(restored, func(r state.Volume) bool { return volumes.ContainsVolume(r, vol) })
@@ -55,7 +58,7 @@ func PlanRecovery(v *state.View, now plan.Now, stack string, in Recovery) (op Op
 		}
 	}
 	if len(empty) > 0 && !in.Force {
-		return op, api.Conflictf("%s must move too, but no selected snapshot contains that data; restore the whole "+
+		return op, refuse.Conflictf("%s must move too, but no selected snapshot contains that data; restore the whole "+
 			"stack, or pass --force to start without it", strings.Join(empty, ", "))
 	}
 	why := "there is no other node"
@@ -66,36 +69,37 @@ func PlanRecovery(v *state.View, now plan.Now, stack string, in Recovery) (op Op
 		})
 		if why = checkTakeover(v, now, op.Lost, to); why == "" {
 			for i := range op.Parts {
-				op.Parts[i].Node, op.Parts[i].Volumes = to, onNode(op.Parts[i].Volumes, to)
+				op.Parts[i].Node, op.Parts[i].Volumes = to, volumes.OnNode(op.Parts[i].Volumes, to)
 			}
 			return op, nil
 		}
 	}
-	return op, api.Conflictf("the volumes of %s cannot be restored on another node: %s", nodeName(v, from), why)
+	return op, refuse.Conflictf("the volumes of %s cannot be restored on another node: %s", volumes.NodeName(v, from), why)
 }
 
 // recoveryRules returns the volumes that the recovery of a stack takes over with a given one, and whether backups leave
 // out a volume by their own rules. Stacks that share data are restored one after the other: each takes only what no
 // other one will restore, and a service waits until all its data is back.
 func recoveryRules(v *state.View, stack string) (group func(state.Volume) []state.Volume, isLeftOut func(state.Volume) bool) {
-	c := &coverage{v: v}
-	var own, others, candidates []Part
+	c := coverage.New(v)
+	var own, others, candidates []volumes.Part
 	for name := range v.Stacks.All() {
-		candidates = append(candidates, c.stackCandidates(name)...)
+		candidates = append(candidates, c.StackCandidates(name)...)
 		if name == stack {
-			own = withoutTooLarge(c.partsOf(name))
+			own = coverage.WithoutTooLarge(c.PartsOf(name))
 		} else {
-			others = append(others, slices.DeleteFunc(withoutTooLarge(c.partsOf(name)), func(p Part) bool { return !p.needsSizes() })...)
+			parts := coverage.WithoutTooLarge(c.PartsOf(name))
+			others = append(others, slices.DeleteFunc(parts, func(p volumes.Part) bool { return !p.NeedsSizes() })...)
 		}
 	}
-	isIn := func(parts []Part, vol state.Volume) bool {
-		return slices.ContainsFunc(parts, func(p Part) bool { return p.has(vol) })
+	isIn := func(parts []volumes.Part, vol state.Volume) bool {
+		return slices.ContainsFunc(parts, func(p volumes.Part) bool { return p.Has(vol) })
 	}
 	tiedBy := func(vol state.Volume) []string {
 		if isIn(others, vol) && !isIn(own, vol) {
 			return nil
 		}
-		return slices.DeleteFunc(usersOf(v, vol), func(key string) bool {
+		return slices.DeleteFunc(coverage.UsersOf(v, vol), func(key string) bool {
 			return vol.Kind == manifest.MountBind && !strings.HasPrefix(key, stack+"/")
 		})
 	}
@@ -104,8 +108,8 @@ func recoveryRules(v *state.View, stack string) (group func(state.Volume) []stat
 		if vol.Kind != manifest.MountBind { // it would start empty, whereas a missing host path makes its tasks wait
 			return false
 		}
-		isExcluded := !slices.ContainsFunc(c.writersOf(vol), func(m member) bool {
-			return m.spec.Backup == nil || volumes.IsInBackupPolicy(m.stack.Name, m.spec, vol)
+		isExcluded := !slices.ContainsFunc(c.WritersOf(vol), func(m coverage.Member) bool {
+			return m.Spec.Backup == nil || volumes.IsInBackupPolicy(m.Stack.Name, m.Spec, vol)
 		})
 		return isExcluded || data.IsSystem(vol.Name) || isIn(candidates, vol) && !isIn(own, vol)
 	}
@@ -113,16 +117,16 @@ func recoveryRules(v *state.View, stack string) (group func(state.Volume) []stat
 }
 
 // needsDataOn reports whether a service uses a volume on a node besides the given ones.
-func needsDataOn(v *state.View, service, node string, besides Group) bool {
+func needsDataOn(v *state.View, service, node string, besides volumes.Group) bool {
 	stack, name, _ := strings.Cut(service, "/")
-	_, rel := applied(v, stack)
+	_, rel := coverage.Applied(v, stack)
 	slot := 1
 	if at := slices.IndexFunc(besides, func(vol state.Volume) bool { return vol.Slot > 0 }); at >= 0 {
 		slot = besides[at].Slot
 	}
 	task := state.Task{Stack: stack, Service: name, Slot: slot}
 	for _, e := range v.Volumes.Below(node + "/") {
-		if !besides.Overlaps(Group{e.Value}) && volumes.MountsVolume(task, v.ServiceSpec(rel.Services[name]), e.Value) {
+		if !besides.Overlaps(volumes.Group{e.Value}) && volumes.MountsVolume(task, v.ServiceSpec(rel.Services[name]), e.Value) {
 			return true
 		}
 	}
@@ -130,17 +134,17 @@ func needsDataOn(v *state.View, service, node string, besides Group) bool {
 }
 
 // checkLost returns an error unless the parts are on one node, and the cluster has given up on it.
-func checkLost(v *state.View, parts []Part) error {
+func checkLost(v *state.View, parts []volumes.Part) error {
 	from := parts[0].Node
-	name := nodeName(v, from)
+	name := volumes.NodeName(v, from)
 	node, _ := v.Nodes.Get(from)
 	switch {
-	case slices.ContainsFunc(parts, func(p Part) bool { return p.Node != from }):
-		return api.Conflictf("the volumes are on several nodes; restore one service or volume at a time")
-	case IsReachable(v, from):
-		return api.Conflictf("node %s is not lost; restore without --node-lost, or use `gitopsctl volume move`", name)
+	case slices.ContainsFunc(parts, func(p volumes.Part) bool { return p.Node != from }):
+		return refuse.Conflictf("the volumes are on several nodes; restore one service or volume at a time")
+	case volumes.IsReachable(v, from):
+		return refuse.Conflictf("node %s is not lost; restore without --node-lost, or use `gitopsctl volume move`", name)
 	case node.Value.Gone != nil && node.Value.Gone.Held:
-		return api.Conflictf("node %s may still be running; if it is down, run `gitopsctl node confirm-gone %[1]s`",
+		return refuse.Conflictf("node %s may still be running; if it is down, run `gitopsctl node confirm-gone %[1]s`",
 			name)
 	}
 	return nil
@@ -148,9 +152,9 @@ func checkLost(v *state.View, parts []Part) error {
 
 // isExcluded reports whether each service that mounts a volume has a backup policy that excludes it.
 func isExcluded(v *state.View, vol state.Volume) bool {
-	return !slices.ContainsFunc(usersOf(v, vol), func(key string) bool {
+	return !slices.ContainsFunc(coverage.UsersOf(v, vol), func(key string) bool {
 		stack, service, _ := strings.Cut(key, "/")
-		spec := memberOf(v, stack, service).spec
+		spec := coverage.MemberOf(v, stack, service).Spec
 		if spec.Backup == nil {
 			return true
 		}
@@ -163,10 +167,10 @@ func isExcluded(v *state.View, vol state.Volume) bool {
 // checkTakeover returns why the users of volumes could not run on a node, or "".
 func checkTakeover(v *state.View, now plan.Now, volumes []state.Volume, to string) string {
 	move := asMove(volumes, to)
-	specs := move.specs(v)
+	specs := specsOf(v, move)
 	users := state.Keys(specs)
 	// The task of a global service stays with its node. It gets the restored data once its constraints select the new one.
-	maps.DeleteFunc(specs, func(_ string, spec *manifest.Service) bool { return isGlobal(spec) })
+	maps.DeleteFunc(specs, func(_ string, spec *manifest.Service) bool { return coverage.IsGlobal(spec) })
 	if len(specs) == 0 && len(users) > 0 {
 		return users[0] + " is a global service, whose data belongs to its node"
 	}
@@ -188,24 +192,12 @@ func checkTakeover(v *state.View, now plan.Now, volumes []state.Volume, to strin
 }
 
 // asMove returns the move that changes the same records as a takeover.
-func asMove(volumes []state.Volume, to string) *Operation {
-	return &Operation{Kind: Move, To: to, Parts: []Part{{Volumes: volumes}}}
+func asMove(vols []state.Volume, to string) *volumes.Operation {
+	return &volumes.Operation{Kind: volumes.Move, To: to, Parts: []volumes.Part{{Volumes: vols}}}
 }
-
-func onNode(volumes []state.Volume, node string) []state.Volume {
-	volumes = slices.Clone(volumes)
-	for i := range volumes {
-		volumes[i].Node = node
-	}
-	return volumes
-}
-
-// awaitsTakeover reports whether an undecided operation is a recovery whose records are still on the
-// lost node.
-func (op *Operation) awaitsTakeover() bool { return len(op.Lost) > 0 && op.Phase != Loading }
 
 // takeOver returns the changes that make the restored copy authoritative, or why it must not be.
-func takeOver(v *state.View, op *Operation) (item state.Item, failure string) {
+func takeOver(v *state.View, op *volumes.Operation) (item state.Item, failure string) {
 	if len(op.Lost) == 0 {
 		return nil, ""
 	}
@@ -215,36 +207,36 @@ func takeOver(v *state.View, op *Operation) (item state.Item, failure string) {
 	}
 	item = append(reassignVolumes(v, move), machine.Release(v, op.Lost[0].Node)...)
 	for _, vol := range op.Lost {
-		size, isMeasured := sizes.Get(v, Key(vol))
-		_, hadFiles := volumeid.Get(v, vol)
+		size, isMeasured := coverage.Sizes.Get(v, volumes.Key(vol))
+		_, hadFiles := identity.Get(v, vol)
 		vol.Node = move.To
 		if isMeasured {
-			item = append(item, sizes.Set(Key(vol), size.Value))
+			item = append(item, coverage.Sizes.Set(volumes.Key(vol), size.Value))
 		}
 		// The disk with a library that was too large must be attached to the new node.
-		isRestored := Group(op.volumes()).Overlaps(Group{vol})
-		if vol.Kind == manifest.MountBind && hadFiles && !isRestored && !op.loadsDump() {
-			item = append(item, volumeid.Expect(v, "", vol)...)
+		isRestored := volumes.Group(op.Volumes()).Overlaps(volumes.Group{vol})
+		if vol.Kind == manifest.MountBind && hadFiles && !isRestored && !op.LoadsDump() {
+			item = append(item, identity.Expect(v, "", vol)...)
 		}
 	}
 	return item, ""
 }
 
 // undoTakeover returns the records of a failed recovery to the lost node, if they have left it.
-func undoTakeover(v *state.View, op *Operation) state.Item {
+func undoTakeover(v *state.View, op *volumes.Operation) state.Item {
 	if len(op.Lost) == 0 {
 		return nil
 	}
 	from := op.Lost[0].Node
-	taken := slices.DeleteFunc(onNode(op.Lost, op.Parts[0].Node), func(vol state.Volume) bool {
-		return v.Volumes.Ref(Key(vol)) == nil || v.Volumes.Ref(state.VolumeKey(from, vol.Kind, vol.Name)) != nil
+	taken := slices.DeleteFunc(volumes.OnNode(op.Lost, op.Parts[0].Node), func(vol state.Volume) bool {
+		return v.Volumes.Ref(volumes.Key(vol)) == nil || v.Volumes.Ref(state.VolumeKey(from, vol.Kind, vol.Name)) != nil
 	})
-	return append(reassignVolumes(v, asMove(taken, from)), expectData(v, onNode(taken, from))...) // its disk may be gone
+	return append(reassignVolumes(v, asMove(taken, from)), expectData(v, volumes.OnNode(taken, from))...) // its disk may be gone
 }
 
 // recoveryHint names the recovery after an ordinary restore has found its node unreachable.
-func (op *Operation) recoveryHint() string {
-	if op.Kind != Restore || op.Phase != Queued || len(op.Lost) > 0 {
+func recoveryHint(op *volumes.Operation) string {
+	if op.Kind != volumes.Restore || op.Phase != volumes.Queued || len(op.Lost) > 0 {
 		return ""
 	}
 	return "; if it is lost, run `gitopsctl volume restore " + op.Stack + " --node-lost`"

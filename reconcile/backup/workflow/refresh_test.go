@@ -1,10 +1,11 @@
-package workflow
+package workflow_test
 
 import (
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/gitopsd/gitopsd/reconcile/backup/workflow"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/operate"
 	"github.com/gitopsd/gitopsd/reconcile/release/deployment"
@@ -48,7 +49,7 @@ func newBlockedRefresh(t *testing.T) *world {
 	t.Helper()
 	w := newWorld(t, manifest.Backup{BeforeUpdate: true}, shop+" env.A=1")
 	w.push("b", shop)
-	w.trace, w.fails = nil, Snapshotting
+	w.trace, w.fails = nil, volumes.Snapshotting
 	w.refresh("db", "new")
 	w.expect("preparing snapshotting db:1", status.Progressing)
 	w.expectDigest("db", "db:1")
@@ -58,10 +59,10 @@ func newBlockedRefresh(t *testing.T) *world {
 func TestRefreshKeepsTheOldDigestUntilASnapshotSucceeds(t *testing.T) {
 	w := newBlockedRefresh(t)
 	w.fails = ""
-	w.run(retryDelay)
+	w.run(workflow.RetryDelay)
 	w.expect("preparing snapshotting db:1", status.Healthy)
 	w.expectDigest("db", "new")
-	for _, e := range points.All(w.view()) {
+	for _, e := range volumes.RollbackPoints.All(w.view()) {
 		if got := e.Value.Parts[0].Images["db"]; got != "db:1@sha256:db:1" {
 			t.Errorf("the snapshot records the image %s", got)
 		}
@@ -73,7 +74,7 @@ func TestRefreshWaitsWithoutARunningTask(t *testing.T) {
 		w := newWorld(t, manifest.Backup{BeforeUpdate: true}, shop+"\n  seed seed:1 job")
 		w.apply(state.Item{state.Holds.Set("shop/user", state.Hold{})})
 		w.run(0)
-		w.fails = Snapshotting
+		w.fails = volumes.Snapshotting
 		w.refresh(service, "new")
 		w.expectDigest(service, service+":1")
 		st, _ := status.OfStack(w.view(), "shop")
@@ -86,14 +87,14 @@ func TestRefreshWaitsWithoutARunningTask(t *testing.T) {
 			}
 		}
 		w.fails = ""
-		w.run(retryDelay)
+		w.run(workflow.RetryDelay)
 		w.expectDigest(service, "new")
 	}
 }
 
 func TestRefreshDuringASnapshotGetsItsOwn(t *testing.T) {
 	w := newWorld(t, manifest.Backup{BeforeUpdate: true, Consistency: manifest.ConsistencyLive}, shop)
-	w.hangs = Snapshotting
+	w.hangs = volumes.Snapshotting
 	w.refresh("db", "new")
 	w.refresh("db", "newer")
 	w.hangs = ""
@@ -144,7 +145,7 @@ func TestBlockedRefreshEnds(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			w := newBlockedRefresh(t)
 			tt.act(w)
-			w.run(retryDelay)
+			w.run(workflow.RetryDelay)
 			w.expect(tt.trace, status.Healthy)
 			w.expectDigest("db", tt.digest)
 		})

@@ -6,40 +6,33 @@ import (
 	"strings"
 	"time"
 
-	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
+	"github.com/gitopsd/gitopsd/reconcile/volumes/coverage"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // This file starts restore rehearsals and records their results.
 
 // PlanRehearsal returns the verification that restores snapshots into scratch volumes.
-func PlanRehearsal(v *state.View, stack string, in api.Rehearsal) (Operation, error) {
+func PlanRehearsal(v *state.View, stack string, in volumes.Rehearsal) (volumes.Operation, error) {
 	parts, err := SelectParts(v, stack, in.SnapshotSelection)
 	for i := range parts {
 		if len(in.Command) > 0 {
 			parts[i].Policy.Verify = &manifest.BackupVerify{Command: in.Command}
 		}
 	}
-	return Operation{Kind: Verify, Rehearse: true, Trigger: Manual, Stack: stack, Parts: parts}, err
-}
-
-// CheckCommand returns the command that must succeed on the part's restored data, or nil.
-func (p Part) CheckCommand() []string {
-	if p.Policy.Verify == nil {
-		return nil
-	}
-	return p.Policy.Verify.Command
+	return volumes.Operation{Kind: volumes.Verify, Rehearse: true, Trigger: volumes.Manual, Stack: stack, Parts: parts}, err
 }
 
 // startRehearsals handles each tick of a verify schedule once. It rehearses the last successful backup
 // of each replica.
 func (p *planner) startRehearsals(name string) {
 	wall := p.now.Wall.UTC()
-	for _, m := range membersOf(p.v, name) {
-		service, spec, key := m.spec.Name, m.spec, m.key()
-		e, known := histories.Get(p.v, key)
-		if spec.Backup == nil || !known || p.changes(histories.Key(key)) {
+	for _, m := range coverage.MembersOf(p.v, name) {
+		service, spec, key := m.Spec.Name, m.Spec, m.Key()
+		e, known := volumes.BackupHistories.Get(p.v, key)
+		if spec.Backup == nil || !known || p.changes(volumes.BackupHistories.Key(key)) {
 			continue // a change of the history causes another step
 		}
 		h, cron := e.Value, ""
@@ -47,8 +40,10 @@ func (p *planner) startRehearsals(name string) {
 			cron = spec.Backup.Verify.Cron
 		}
 		var item state.Item
-		isRunning := func(op *Operation) bool { return op.Rehearse && !op.IsDecided() && op.Parts[0].Service == service }
-		switch next := (history{Cron: cron, TimeZone: h.TimeZone}).next(p.now, h.VerifyTick); {
+		isRunning := func(op *volumes.Operation) bool {
+			return op.Rehearse && !op.IsDecided() && op.Parts[0].Service == service
+		}
+		switch next := (volumes.BackupHistory{Cron: cron, TimeZone: h.TimeZone}).Next(p.now, h.VerifyTick); {
 		case h.VerifyCron != cron:
 			h.VerifyCron = cron
 		case next.IsZero():
@@ -57,18 +52,18 @@ func (p *planner) startRehearsals(name string) {
 		case wall.Before(next):
 			p.hasPassed(p.now.Log.Add(min(next.Sub(wall), time.Hour))) // the wall clock may jump
 			continue
-		case p.latest(name, Scheduled, isRunning) == nil:
-			for _, part := range p.coverage.serviceParts(m) {
-				part.Snapshot.ID = h.resultIn(part.Policy.Repository, part.Replica).Snapshot
+		case p.latest(name, volumes.Scheduled, isRunning) == nil:
+			for _, part := range p.coverage.ServiceParts(m) {
+				part.Snapshot.ID = h.ResultIn(part.Policy.Repository, part.Replica).Snapshot
 				if part.Snapshot.ID != "" && !isScaledAway(p.v, key, spec, part) {
-					op := p.newBackup(name, Scheduled, "verify/"+key+"/"+part.Node+"/"+part.Replica)
-					op.Kind, op.Rehearse, op.Parts = Verify, true, []Part{part}
-					item = append(item, Create(op, p.now))
+					op := p.newBackup(name, volumes.Scheduled, "verify/"+key+"/"+part.Node+"/"+part.Replica)
+					op.Kind, op.Rehearse, op.Parts = volumes.Verify, true, []volumes.Part{part}
+					item = append(item, volumes.CreateOperation(op, p.now))
 				}
 			}
 		}
 		h.VerifyTick = wall
-		p.items = append(p.items, append(item, histories.Put(key, e.Version, h)))
+		p.items = append(p.items, append(item, volumes.BackupHistories.Put(key, e.Version, h)))
 	}
 }
 
@@ -81,15 +76,15 @@ func (p *planner) changes(key string) bool {
 
 // recordRehearsal stores the result of a rehearsal of the last backup. An interrupted rehearsal, or one
 // of an older snapshot, says nothing about it.
-func (p *planner) recordRehearsal(op *Operation) state.Item {
+func (p *planner) recordRehearsal(op *volumes.Operation) state.Item {
 	isRefused := slices.ContainsFunc(op.Nodes(), func(node string) bool {
-		e, _ := Reports.OnNode(node).Get(p.v, op.ID)
+		e, _ := volumes.OperationReports.OnNode(node).Get(p.v, op.ID)
 		return e.Value.IsRefusal
 	})
-	if op.Abort != "" || isRefused && op.Trigger == Manual {
+	if op.Abort != "" || isRefused && op.Trigger == volumes.Manual {
 		return nil
 	}
-	return p.updateResults(op, func(h *history, r *api.BackupResult, part Part) {
+	return p.updateResults(op, func(h *volumes.BackupHistory, r *volumes.BackupResult, part volumes.Part) {
 		if !strings.HasPrefix(r.Snapshot, part.Snapshot.ID) {
 			return
 		}
@@ -103,54 +98,21 @@ func (p *planner) recordRehearsal(op *Operation) state.Item {
 			r.Suspect, dump.Confirmed = "", r.Bytes // the dump is small, but has the data
 			dump.Good = r.Bytes
 		}
-		h.setDump(part.Replica, dump)
+		h.SetDump(part.Replica, dump)
 	})
-}
-
-// dumpRecord is what a rehearsal has proved about the dumps of one command.
-type dumpRecord struct {
-	Command   string `json:"command"`             // hash of the one that wrote the last snapshot
-	Confirmed int64  `json:"confirmed,omitempty"` // size of its dump that passed the last rehearsal's command
-	Good      int64  `json:"good,omitempty"`      // size of its last dump that was not suspect
-}
-
-func (h *history) setDump(replica string, dump dumpRecord) {
-	if delete(h.Dumps, replica); dump.Command == "" {
-		return
-	}
-	if h.Dumps == nil {
-		h.Dumps = map[string]dumpRecord{}
-	}
-	h.Dumps[replica] = dump
-}
-
-// recordDump drops the confirmation unless the same command has written the part's snapshot.
-func (h *history) recordDump(part Part) {
-	command := ""
-	if part.Snapshot.Dump {
-		command = manifest.Hash(part.Policy.Dump)
-	}
-	dump := h.Dumps[part.Replica]
-	if command != dump.Command {
-		dump = dumpRecord{Command: command}
-	}
-	if part.Snapshot.Suspect == "" {
-		dump.Good = part.Snapshot.Bytes
-	}
-	h.setDump(part.Replica, dump)
 }
 
 // isDumpConfirmed reports whether the last rehearsal vouches for a dump: it passed a command on a dump of the same
 // command that was at most twice as large. The size reveals a change of what the command reads, such as a variable.
-func isDumpConfirmed(v *state.View, stack string, part Part, size int64) bool {
-	e, _ := histories.Get(v, state.ServiceKey(stack, part.Service))
+func isDumpConfirmed(v *state.View, stack string, part volumes.Part, size int64) bool {
+	e, _ := volumes.BackupHistories.Get(v, state.ServiceKey(stack, part.Service))
 	dump := e.Value.Dumps[part.Replica]
 	return dump.Confirmed > 0 && size >= dump.Confirmed/2 && dump.Command == manifest.Hash(part.Policy.Dump)
 }
 
 // CheckDumpSize returns why a dump of a part is implausibly small for the disk space of its volumes, or "".
 // A rehearsal can confirm small dumps.
-func CheckDumpSize(v *state.View, stack string, part Part, dump, disk int64) string {
+func CheckDumpSize(v *state.View, stack string, part volumes.Part, dump, disk int64) string {
 	// A database without rows takes tens of megabytes, and its logs can take gigabytes. So the first
 	// bound only catches a dump that has no tables.
 	const emptyRatio, logBytes, dataRatio = 50_000, 2 << 30, 1000
@@ -163,10 +125,10 @@ func CheckDumpSize(v *state.View, stack string, part Part, dump, disk int64) str
 }
 
 // CheckDumpShrinkage returns why a new dump of a part is implausibly small beside the last good one, or "".
-func CheckDumpShrinkage(v *state.View, stack string, part Part, size int64) string {
+func CheckDumpShrinkage(v *state.View, stack string, part volumes.Part, size int64) string {
 	const minBytes, ratio = 64 << 10, 10
 	key := state.ServiceKey(stack, part.Service)
-	e, _ := histories.Get(v, key)
+	e, _ := volumes.BackupHistories.Get(v, key)
 	last := e.Value.Dumps[part.Replica]
 	if last.Good < minBytes || size >= last.Good/ratio || last.Command != manifest.Hash(part.Policy.Dump) {
 		return ""

@@ -1,32 +1,35 @@
-package workflow
+package workflow_test
 
 import (
 	"testing"
 
+	"github.com/gitopsd/gitopsd/reconcile/backup/workflow"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
+	"github.com/gitopsd/gitopsd/reconcile/volumes/coverage"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 func TestRehearsalConfirmsOnlySimilarDumps(t *testing.T) {
 	w := newWorld(t, manifest.Backup{Consistency: manifest.ConsistencyDump, Dump: []string{"right"}}, shop)
 	backUp := func() {
-		w.hangs = Snapshotting
-		w.start(Operation{Kind: Backup, Trigger: Manual})
+		w.hangs = volumes.Snapshotting
+		w.start(volumes.Operation{Kind: volumes.Backup, Trigger: volumes.Manual})
 		id := w.last().ID
-		taken := map[int]Snapshot{0: {ID: id, Time: w.now.Wall, Bytes: 800, Dump: true, Suspect: "small"}}
-		w.apply(state.Item{Reports.OnNode("n1").Set(id, Report{Phase: Snapshotting, Done: true, Snapshots: taken})})
+		taken := map[int]volumes.PartSnapshot{0: {ID: id, Time: w.now.Wall, Bytes: 800, Dump: true, Suspect: "small"}}
+		w.apply(state.Item{volumes.OperationReports.OnNode("n1").Set(id, volumes.OperationReport{Phase: volumes.Snapshotting, Done: true, Snapshots: taken})})
 		w.run(0)
 	}
 	rehearse := func(command ...string) {
-		parts := PartsOf(w.view(), "shop")
-		parts[0].Snapshot.ID = lastResult(w.view(), "shop", parts[0]).Snapshot
+		parts := coverage.PartsOf(w.view(), "shop")
+		parts[0].Snapshot.ID = workflow.LastResult(w.view(), "shop", parts[0]).Snapshot
 		parts[0].Policy.Verify = &manifest.BackupVerify{Command: command}
-		w.start(Operation{Kind: Verify, Rehearse: true, Trigger: Manual, Parts: parts})
+		w.start(volumes.Operation{Kind: volumes.Verify, Rehearse: true, Trigger: volumes.Manual, Parts: parts})
 	}
 	expect := func(when string, size int64, isAccepted bool) {
 		t.Helper()
-		if got := CheckDumpSize(w.view(), "shop", PartsOf(w.view(), "shop")[0], size, 46<<20); (got == "") != isAccepted {
+		if got := workflow.CheckDumpSize(w.view(), "shop", coverage.PartsOf(w.view(), "shop")[0], size, 46<<20); (got == "") != isAccepted {
 			t.Errorf("%s, a dump of %d bytes gets %q", when, size, got)
 		}
 	}
@@ -56,24 +59,24 @@ func TestShrunkDumpStaysSuspectUntilARehearsal(t *testing.T) {
 	w := newWorld(t, manifest.Backup{Consistency: manifest.ConsistencyDump, Dump: []string{"dump"}}, shop)
 	backUp := func(size int64, isSuspect bool) {
 		t.Helper()
-		why := CheckDumpShrinkage(w.view(), "shop", PartsOf(w.view(), "shop")[0], size)
+		why := workflow.CheckDumpShrinkage(w.view(), "shop", coverage.PartsOf(w.view(), "shop")[0], size)
 		if (why != "") != isSuspect {
 			t.Errorf("a dump of %d bytes gets %q", size, why)
 		}
-		w.hangs = Snapshotting
-		w.start(Operation{Kind: Backup, Trigger: Manual})
+		w.hangs = volumes.Snapshotting
+		w.start(volumes.Operation{Kind: volumes.Backup, Trigger: volumes.Manual})
 		id := w.last().ID
-		taken := map[int]Snapshot{0: {ID: id, Time: w.now.Wall, Bytes: size, Dump: true, Suspect: why}}
-		w.apply(state.Item{Reports.OnNode("n1").Set(id, Report{Phase: Snapshotting, Done: true, Snapshots: taken})})
+		taken := map[int]volumes.PartSnapshot{0: {ID: id, Time: w.now.Wall, Bytes: size, Dump: true, Suspect: why}}
+		w.apply(state.Item{volumes.OperationReports.OnNode("n1").Set(id, volumes.OperationReport{Phase: volumes.Snapshotting, Done: true, Snapshots: taken})})
 		w.run(0)
 	}
 	backUp(4<<20, false)
 	backUp(1<<20, false)
 	backUp(4000, true)
 	backUp(4000, true)
-	parts := PartsOf(w.view(), "shop")
-	parts[0].Snapshot.ID = lastResult(w.view(), "shop", parts[0]).Snapshot
+	parts := coverage.PartsOf(w.view(), "shop")
+	parts[0].Snapshot.ID = workflow.LastResult(w.view(), "shop", parts[0]).Snapshot
 	parts[0].Policy.Verify = &manifest.BackupVerify{Command: []string{"check"}}
-	w.start(Operation{Kind: Verify, Rehearse: true, Trigger: Manual, Parts: parts})
+	w.start(volumes.Operation{Kind: volumes.Verify, Rehearse: true, Trigger: volumes.Manual, Parts: parts})
 	backUp(4000, false)
 }

@@ -6,14 +6,13 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/disk/hostpath"
 	"github.com/gitopsd/gitopsd/reconcile/data"
-	"github.com/gitopsd/gitopsd/reconcile/placement/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/volumes"
+	"github.com/gitopsd/gitopsd/reconcile/volumes/coverage"
 	"github.com/gitopsd/gitopsd/reconcile/volumes/machine"
+	"github.com/gitopsd/gitopsd/reconcile/volumes/refuse"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -21,25 +20,12 @@ import (
 // was changed. It takes all the data of the services that leave, including their own writable host paths. The originals
 // of those stay on the disk, and get a record that keeps services from starting on them.
 
-// appliedSpec returns the spec that the applied release has for a service, or nil.
-func appliedSpec(v *state.View, key string) *manifest.Service {
-	stack, name, _ := strings.Cut(key, "/")
-	_, rel := applied(v, stack)
-	return v.FindSpec(rel.Services[name])
-}
-
-// isLeaving reports whether the applied release excludes a node for a service.
-func isLeaving(v *state.View, key, node string) bool {
-	spec := appliedSpec(v, key)
-	return spec != nil && !isGlobal(spec) && !nodes.NewCache(v).MeetsConstraints(spec, node)
-}
-
 // leavingStack returns the stack of a service that uses a volume and has to leave its node, or "".
 func leavingStack(v *state.View, vol state.Volume) string {
-	for _, key := range usersOf(v, vol) {
+	for _, key := range coverage.UsersOf(v, vol) {
 		stack, _, _ := strings.Cut(key, "/")
 		staysBehind := vol.Kind == manifest.MountBind && data.StaysBehind(v, stack, vol)
-		if isLeaving(v, key, vol.Node) && !staysBehind {
+		if coverage.IsLeaving(v, key, vol.Node) && !staysBehind {
 			return stack
 		}
 	}
@@ -52,18 +38,18 @@ func leavingVolumes(v *state.View, stack, node string) (group []state.Volume) {
 		if data.StaysBehind(v, stack, vol) {
 			return nil
 		}
-		return slices.DeleteFunc(usersOf(v, vol), func(key string) bool {
+		return slices.DeleteFunc(coverage.UsersOf(v, vol), func(key string) bool {
 			isOfOtherStack := vol.Kind == manifest.MountBind && !strings.HasPrefix(key, stack+"/")
-			return isOfOtherStack || HostPathOf(v, vol) != "" && hostPathChange(v, key, vol).New == ""
+			return isOfOtherStack || coverage.HostPathOf(v, vol) != "" && hostPathChange(v, key, vol).New == ""
 		})
 	}
 	for _, e := range v.Volumes.Below(node + "/") {
-		leaves := func(key string) bool { return strings.HasPrefix(key, stack+"/") && isLeaving(v, key, node) }
+		leaves := func(key string) bool { return strings.HasPrefix(key, stack+"/") && coverage.IsLeaving(v, key, node) }
 		if slices.Contains(group, e.Value) || !slices.ContainsFunc(tiedBy(e.Value), leaves) {
 			continue
 		}
 		for _, vol := range groupBy(v, e.Value, tiedBy) {
-			if !slices.Contains(group, vol) && !isMountedReadOnly(v, vol) {
+			if !slices.Contains(group, vol) && !coverage.IsMountedReadOnly(v, vol) {
 				group = append(group, vol)
 			}
 		}
@@ -75,56 +61,56 @@ func leavingVolumes(v *state.View, stack, node string) (group []state.Volume) {
 // version does not mount it.
 func hostPathChange(v *state.View, service string, vol state.Volume) machine.PathChange {
 	for _, change := range machine.PathChanges(v, service) {
-		if change.Key != "" && vol.Node+"/"+change.Key == Key(vol) {
+		if change.Key != "" && vol.Node+"/"+change.Key == volumes.Key(vol) {
 			return change
 		}
 	}
-	if next := appliedSpec(v, service); next != nil && data.UsesCopy(v, vol.Stack, next, vol) { // it only reads it
-		host := HostPathOf(v, vol)
+	if next := coverage.AppliedSpec(v, service); next != nil && data.UsesCopy(v, vol.Stack, next, vol) { // it only reads it
+		host := coverage.HostPathOf(v, vol)
 		return machine.PathChange{Old: host, New: host}
 	}
 	return machine.PathChange{}
 }
 
-func planRelocation(v *state.View, now plan.Now, name string, first state.Volume, to string) (Operation, error) {
-	stack, _ := applied(v, name)
-	op := Operation{Kind: Move, Trigger: Manual, Stack: name, Release: stack.Applied.Release}
+func planRelocation(v *state.View, now plan.Now, name string, first state.Volume, to string) (volumes.Operation, error) {
+	stack, _ := coverage.Applied(v, name)
+	op := volumes.Operation{Kind: volumes.Move, Trigger: volumes.Manual, Stack: name, Release: stack.Applied.Release}
 	for _, vol := range leavingVolumes(v, name, first.Node) {
-		_, rel := applied(v, vol.Stack)
+		_, rel := coverage.Applied(v, vol.Stack)
 		switch {
-		case HostPathOf(v, vol) != "":
-			if err := op.addHostPath(v, stack, vol); err != nil {
+		case coverage.HostPathOf(v, vol) != "":
+			if err := addHostPath(v, &op, stack, vol); err != nil {
 				return op, err
 			}
 		case volumes.IsPortable(&rel.Stack, vol):
-			op.addManaged(v, vol)
+			addManaged(v, &op, vol)
 		default:
-			return op, api.Invalidf("volume %s cannot move: gitopsd does not manage %s", first.Name, vol.Name)
+			return op, refuse.Invalidf("volume %s cannot move: gitopsd does not manage %s", first.Name, vol.Name)
 		}
 	}
 	if len(op.Parts) == 0 {
-		return op, api.Invalidf("volume %s cannot move: the next version of %s does not mount it", first.Name, name)
+		return op, refuse.Invalidf("volume %s cannot move: the next version of %s does not mount it", first.Name, name)
 	}
-	op.skipNested()
+	skipNested(&op)
 	op.Warning = describeReaders(v, &op)
 	return completeMove(v, now, op, first, to)
 }
 
 // addHostPath adds a part for a host path, with the service whose mount of it policy has allowed.
-func (op *Operation) addHostPath(v *state.View, stack *state.Stack, vol state.Volume) error {
-	part := Part{Node: vol.Node}
+func addHostPath(v *state.View, op *volumes.Operation, stack *state.Stack, vol state.Volume) error {
+	part := volumes.Part{Node: vol.Node}
 	part.Source = stack.Source
-	for _, key := range usersOf(v, vol) {
+	for _, key := range coverage.UsersOf(v, vol) {
 		change := hostPathChange(v, key, vol)
 		service, isOwn := strings.CutPrefix(key, stack.Name+"/")
 		switch {
 		case !isOwn || change.Key == "":
 		case part.Service == "":
 			part.Service = service
-			part.add(vol, change.Old)
+			part.Add(vol, change.Old)
 			part.Destinations = map[string]string{vol.Name: change.New}
 		case part.Destinations[vol.Name] != change.New:
-			return api.Conflictf("%s cannot move: %s would find it in %s, and %s in %s; give both the same path",
+			return refuse.Conflictf("%s cannot move: %s would find it in %s, and %s in %s; give both the same path",
 				change.Old, part.Service, part.Destinations[vol.Name], service, change.New)
 		}
 	}
@@ -135,48 +121,27 @@ func (op *Operation) addHostPath(v *state.View, stack *state.Stack, vol state.Vo
 }
 
 // skipNested marks the host paths that arrive as a part of another one. Only their records move.
-func (op *Operation) skipNested() {
+func skipNested(op *volumes.Operation) {
 	for i := range op.Parts {
 		inner := &op.Parts[i]
 		for _, outer := range op.Parts {
-			rel, isInside := hostpath.Inside(inner.origin(), outer.origin())
-			if outer.Destinations != nil && isInside && path.Join(outer.destination(), rel) == inner.destination() {
+			rel, isInside := volumes.PathInside(inner.Origin(), outer.Origin())
+			if outer.Destinations != nil && isInside && path.Join(outer.Destination(), rel) == inner.Destination() {
 				inner.InPlace = true
 			}
 		}
 	}
 }
 
-// origin and destination return the paths of a part that is a moving host path.
-func (p Part) origin() string      { return p.HostPaths[p.Volumes[0].Name] }
-func (p Part) destination() string { return p.Destinations[p.Volumes[0].Name] }
-
-// Arrived returns the record that a volume of a move has on the destination.
-func (op *Operation) Arrived(vol state.Volume) state.Volume {
-	for _, part := range op.Parts {
-		if vol.Kind == manifest.MountBind && part.Destinations[vol.Name] != "" {
-			vol.Name = part.Destinations[vol.Name]
-			break
-		}
-	}
-	vol.Node = op.To
-	return vol
-}
-
-// takesAlong reports whether a user of a volume follows it. Those of other stacks that read a host path do not.
-func (op *Operation) takesAlong(vol state.Volume, service string) bool {
-	return op.Release == "" || vol.Kind != manifest.MountBind || strings.HasPrefix(service, op.Stack+"/")
-}
-
 // markSuperseded returns the changes that mark the originals of a move's host paths, and unmark their destinations.
-func markSuperseded(v *state.View, op *Operation) (item state.Item) {
+func markSuperseded(v *state.View, op *volumes.Operation) (item state.Item) {
 	for _, part := range op.Parts {
 		if part.Destinations == nil {
 			continue
 		}
-		original := state.Volume{Kind: manifest.VolumeSuperseded, Name: part.origin(), Node: part.Node, Orphan: true}
-		item = append(item, state.Set(Key(original), original))
-		key := state.VolumeKey(op.To, manifest.VolumeSuperseded, part.destination())
+		original := state.Volume{Kind: manifest.VolumeSuperseded, Name: part.Origin(), Node: part.Node, Orphan: true}
+		item = append(item, state.Set(volumes.Key(original), original))
+		key := state.VolumeKey(op.To, manifest.VolumeSuperseded, part.Destination())
 		if e := v.Volumes.Ref(key); e != nil {
 			item = append(item, state.Delete[state.Volume](key, e.Version))
 		}
@@ -186,10 +151,10 @@ func markSuperseded(v *state.View, op *Operation) (item state.Item) {
 
 // noteReplaced marks the host paths whose move leaves no old data to discard. Only an outdated original on the
 // destination is set aside.
-func (op *Operation) noteReplaced(v *state.View) {
+func noteReplaced(v *state.View, op *volumes.Operation) {
 	for i := range op.Parts {
 		if part := &op.Parts[i]; part.Destinations != nil {
-			part.Snapshot.ReplacesNothing = !IsSuperseded(v, op.To, part.destination())
+			part.Snapshot.ReplacesNothing = !IsSuperseded(v, op.To, part.Destination())
 		}
 	}
 }
@@ -199,12 +164,12 @@ func IsSuperseded(v *state.View, node, name string) bool {
 	return v.Volumes.Has(state.VolumeKey(node, manifest.VolumeSuperseded, name))
 }
 
-// neededPaths returns [Operation.Needs].
-func neededPaths(v *state.View, op *Operation) map[string]string {
-	services := state.Keys(op.specs(v))
-	if _, rel := applied(v, op.Stack); op.Release != "" {
+// neededPaths returns [volumes.Operation.Needs].
+func neededPaths(v *state.View, op *volumes.Operation) map[string]string {
+	services := state.Keys(specsOf(v, op))
+	if _, rel := coverage.Applied(v, op.Stack); op.Release != "" {
 		for _, name := range rel.Names() {
-			if key := state.ServiceKey(op.Stack, name); isLeaving(v, key, op.Parts[0].Node) {
+			if key := state.ServiceKey(op.Stack, name); coverage.IsLeaving(v, key, op.Parts[0].Node) {
 				services = append(services, key)
 			}
 		}
@@ -212,7 +177,7 @@ func neededPaths(v *state.View, op *Operation) map[string]string {
 	var needs map[string]string
 	for _, key := range services {
 		for _, change := range machine.PathChanges(v, key) {
-			if op.brings(change) {
+			if bringsPath(op, change) {
 				continue
 			}
 			if needs == nil {
@@ -224,27 +189,27 @@ func neededPaths(v *state.View, op *Operation) map[string]string {
 	return needs
 }
 
-// brings reports whether a move copies a host path, or something in it or around it.
-func (op *Operation) brings(change machine.PathChange) bool {
-	isMoved := func(vol state.Volume) bool { return vol.Node+"/"+change.Key == Key(vol) }
-	return slices.ContainsFunc(op.Parts, func(p Part) bool {
-		host := cmp.Or(p.destination(), p.DataRoot)
+// bringsPath reports whether a move copies a host path, or something in it or around it.
+func bringsPath(op *volumes.Operation, change machine.PathChange) bool {
+	isMoved := func(vol state.Volume) bool { return vol.Node+"/"+change.Key == volumes.Key(vol) }
+	return slices.ContainsFunc(op.Parts, func(p volumes.Part) bool {
+		host := cmp.Or(p.Destination(), p.DataRoot)
 		isRelated := manifest.IsWithin(change.New, host) || manifest.IsWithin(host, change.New)
 		return host != "" && isRelated || slices.ContainsFunc(p.Volumes, isMoved)
 	})
 }
 
 // describeReaders names the services of other stacks that will see only the outdated originals, such as a backup.
-func describeReaders(v *state.View, op *Operation) string {
+func describeReaders(v *state.View, op *volumes.Operation) string {
 	readers := map[string]bool{}
 	for _, e := range v.Tasks.All() {
 		t := &e.Value
 		if t.Stack == op.Stack || t.Node != op.Parts[0].Node || t.Desired == state.DesiredStop {
 			continue
 		}
-		for _, m := range mountsOf(v.ServiceSpec(t.Spec)) {
-			sees := func(p Part) bool {
-				return p.Destinations != nil && (manifest.IsWithin(p.origin(), m.Source) || manifest.IsWithin(m.Source, p.origin()))
+		for _, m := range coverage.MountsOf(v.ServiceSpec(t.Spec)) {
+			sees := func(p volumes.Part) bool {
+				return p.Destinations != nil && (manifest.IsWithin(p.Origin(), m.Source) || manifest.IsWithin(m.Source, p.Origin()))
 			}
 			if m.Kind == manifest.MountBind && !data.IsSystem(m.Source) && slices.ContainsFunc(op.Parts, sees) {
 				readers[t.Key()] = true
@@ -254,6 +219,6 @@ func describeReaders(v *state.View, op *Operation) string {
 	if len(readers) == 0 {
 		return ""
 	}
-	return "these services stay on " + nodeName(v, op.Parts[0].Node) + ", and see only the outdated original: " +
+	return "these services stay on " + volumes.NodeName(v, op.Parts[0].Node) + ", and see only the outdated original: " +
 		state.ListSome(state.Keys(readers))
 }

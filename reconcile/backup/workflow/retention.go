@@ -4,8 +4,9 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
+	"github.com/gitopsd/gitopsd/reconcile/volumes/coverage"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -18,8 +19,8 @@ const Preupload = "preupload"
 // Only earlier snapshots of the same cluster, replica and purpose expire, and the newest one of each
 // volume on each node never does. So a service that starts empty after a disaster cannot displace the
 // backups of its lost data.
-func Expired(all []api.Snapshot, latest api.Snapshot, policy manifest.Backup) (ids []string) {
-	at := slices.IndexFunc(all, func(s api.Snapshot) bool { return s.ID == latest.ID })
+func Expired(all []volumes.Snapshot, latest volumes.Snapshot, policy manifest.Backup) (ids []string) {
+	at := slices.IndexFunc(all, func(s volumes.Snapshot) bool { return s.ID == latest.ID })
 	if policy.KeepLast == 0 && policy.KeepWithin == 0 {
 		return nil
 	}
@@ -44,18 +45,18 @@ func Expired(all []api.Snapshot, latest api.Snapshot, policy manifest.Backup) (i
 // NeededSnapshots returns the IDs of the snapshots that retention must keep regardless of its
 // rules: those that a rollback to the last deployed revision restores, and those that operations wait to use.
 func NeededSnapshots(v *state.View) (ids []string) {
-	var parts []Part
+	var parts []volumes.Part
 	for name := range v.Stacks.All() {
 		parts = append(parts, neededPoint(v, name).Parts...)
 	}
-	for _, e := range Operations.All(v) {
-		if op := e.Value; op.Kind != Backup && !op.IsDecided() {
+	for _, e := range volumes.Operations.All(v) {
+		if op := e.Value; op.Kind != volumes.Backup && !op.IsDecided() {
 			parts = append(parts, op.Parts...)
 		}
 	}
-	for _, e := range sizes.All(v) { // the last one with the files of a directory that is empty now
+	for _, e := range coverage.Sizes.All(v) { // the last one with the files of a directory that is empty now
 		if !e.Value.Saved.Emptied.IsZero() {
-			parts = append(parts, Part{Snapshot: e.Value.Saved.Filled})
+			parts = append(parts, volumes.Part{Snapshot: e.Value.Saved.Filled})
 		}
 	}
 	for _, part := range parts {
@@ -66,14 +67,9 @@ func NeededSnapshots(v *state.View) (ids []string) {
 	return ids
 }
 
-// IsApplyingRetention reports whether a backup has succeeded and is deleting old snapshots.
-func (op *Operation) IsApplyingRetention() bool {
-	return op.Kind == Backup && op.Phase == Cleaning && op.Error == ""
-}
-
 // yield ends retention or a rehearsal that delays a restore or an update, and retention that a user
 // canceled. It reports whether it changed the phase. The next backup applies the retention again.
-func (p *planner) yield(op *Operation) bool {
+func (p *planner) yield(op *volumes.Operation) bool {
 	isRehearsing := op.Rehearse && !op.IsDecided()
 	if !op.IsApplyingRetention() && !isRehearsing {
 		return false
@@ -81,10 +77,10 @@ func (p *planner) yield(op *Operation) bool {
 	cause := op.Abort
 	for i := range p.all {
 		other := &p.all[i].Value
-		isUrgent := !other.IsDecided() && (other.Kind == Restore || other.Trigger == Update)
+		isUrgent := !other.IsDecided() && (other.Kind == volumes.Restore || other.Trigger == volumes.Update)
 		// Retention locks its repository for all stacks.
-		isLockedOut := !isRehearsing && slices.ContainsFunc(other.Parts, func(theirs Part) bool {
-			return slices.ContainsFunc(op.Parts, func(own Part) bool {
+		isLockedOut := !isRehearsing && slices.ContainsFunc(other.Parts, func(theirs volumes.Part) bool {
+			return slices.ContainsFunc(op.Parts, func(own volumes.Part) bool {
 				return own.Policy.Repository == theirs.Policy.Repository
 			})
 		})
@@ -95,30 +91,32 @@ func (p *planner) yield(op *Operation) bool {
 	if isRehearsing {
 		op.Abort = cause
 	}
-	if isRehearsing || cause == "" || len(op.pending(p.v)) == 0 {
+	if isRehearsing || cause == "" || len(op.PendingNodes(p.v)) == 0 {
 		return false
 	}
-	op.Phase, op.Warning = op.nextPhase(), cmp.Or(op.Warning, "retention was "+cause)
+	op.Phase, op.Warning = nextPhase(op), cmp.Or(op.Warning, "retention was "+cause)
 	return true
 }
 
 // recordRetention stores the result of the retention that followed a backup.
-func (p *planner) recordRetention(op *Operation, failure string) state.Item {
-	if !op.IsApplyingRetention() || op.Trigger == Prune {
+func (p *planner) recordRetention(op *volumes.Operation, failure string) state.Item {
+	if !op.IsApplyingRetention() || op.Trigger == volumes.Prune {
 		return nil
 	}
-	return p.updateResults(op, func(_ *history, r *api.BackupResult, _ Part) { r.RetentionError = failure })
+	return p.updateResults(op, func(_ *volumes.BackupHistory, r *volumes.BackupResult, _ volumes.Part) { r.RetentionError = failure })
 }
 
 // IsSameReplica reports whether two snapshots belong to the same replica of a service in one cluster.
-func IsSameReplica(a, b api.Snapshot) bool {
-	owner := func(s api.Snapshot) [5]string { return [5]string{s.Cluster, s.Source, s.Stack, s.Service, s.Replica} }
+func IsSameReplica(a, b volumes.Snapshot) bool {
+	owner := func(s volumes.Snapshot) [5]string {
+		return [5]string{s.Cluster, s.Source, s.Stack, s.Service, s.Replica}
+	}
 	return owner(a) == owner(b)
 }
 
-func purposeOf(s api.Snapshot) string {
-	if s.Trigger == Manual {
-		return Scheduled
+func purposeOf(s volumes.Snapshot) string {
+	if s.Trigger == volumes.Manual {
+		return volumes.Scheduled
 	}
 	return s.Trigger
 }

@@ -1,4 +1,4 @@
-package workflow
+package workflow_test
 
 import (
 	"fmt"
@@ -8,15 +8,19 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/data/volumestatus"
 	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
+	"github.com/gitopsd/gitopsd/reconcile/backup/workflow"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
+	"github.com/gitopsd/gitopsd/reconcile/volumes/coverage"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-func (w *world) last() Operation {
-	all := All(w.view())
+func (w *world) last() volumes.Operation {
+	all := volumes.AllOperations(w.view())
 	return all[len(all)-1].Value
 }
 
@@ -28,10 +32,10 @@ func (w *world) setGone(node string, gone *state.Gone) {
 
 // selection selects a snapshot for each backed-up volume.
 func (w *world) selection() (s api.SnapshotSelection) {
-	for _, part := range PartsOf(w.view(), "shop") {
+	for _, part := range coverage.PartsOf(w.view(), "shop") {
 		use := api.SnapshotUse{Snapshot: "0123abcd", Service: part.Service}
 		for _, vol := range part.Volumes {
-			use.Volumes = append(use.Volumes, Key(vol))
+			use.Volumes = append(use.Volumes, volumes.Key(vol))
 		}
 		s.Items = append(s.Items, use)
 	}
@@ -60,7 +64,7 @@ func newLostWorld(t *testing.T, policy manifest.Backup, text string) *world {
 
 func (w *world) recover() {
 	w.Helper()
-	op, err := PlanRecovery(w.view(), w.now, "shop", Recovery{SnapshotSelection: w.selection()})
+	op, err := workflow.PlanRecovery(w.view(), w.now, "shop", workflow.Recovery{SnapshotSelection: w.selection()})
 	w.must(err)
 	w.start(op)
 }
@@ -69,23 +73,23 @@ func TestRecoveryStartsTheServiceOnlyOnRestoredData(t *testing.T) {
 	const db, lost = "shop\n  db db:1 volume=data", "n1/volume/shop_data"
 	for _, tt := range []struct {
 		consistency manifest.Consistency
-		fails       Phase
+		fails       volumes.OperationPhase
 		trace       string
 	}{
 		{manifest.ConsistencyStopped, "", "preparing swapping db:1"},
-		{manifest.ConsistencyStopped, Preparing, "preparing"},
-		{manifest.ConsistencyStopped, Swapping, "preparing swapping reverting"},
+		{manifest.ConsistencyStopped, volumes.Preparing, "preparing"},
+		{manifest.ConsistencyStopped, volumes.Swapping, "preparing swapping reverting"},
 		{manifest.ConsistencyDump, "", "preparing swapping db:1 loading"},
-		{manifest.ConsistencyDump, Loading, "preparing swapping db:1 loading reverting"},
+		{manifest.ConsistencyDump, volumes.Loading, "preparing swapping db:1 loading reverting"},
 	} {
 		w := newLostWorld(t, manifest.Backup{Consistency: tt.consistency}, db)
 		st, _ := status.OfStack(w.view(), "shop")
 		if text := string(manifest.Canonical(st)); strings.Contains(text, "volume restore") {
 			t.Errorf("the status names a restore without a snapshot: %s", text)
 		}
-		e, _ := histories.Get(w.view(), "shop/db")
+		e, _ := volumes.BackupHistories.Get(w.view(), "shop/db")
 		e.Value.Results = map[string]api.BackupResult{"": {Snapshot: "0123abcd"}}
-		w.apply(state.Item{histories.Set("shop/db", e.Value)})
+		w.apply(state.Item{volumes.BackupHistories.Set("shop/db", e.Value)})
 		w.run(time.Minute)
 		st, _ = status.OfStack(w.view(), "shop")
 		if text := string(manifest.Canonical(st)); !strings.Contains(text, "volume restore shop --node-lost") {
@@ -101,7 +105,7 @@ func TestRecoveryStartsTheServiceOnlyOnRestoredData(t *testing.T) {
 		}
 		w.expect(tt.trace, status.Healthy)
 		w.expectVolumes("n2/volume/shop_data")
-		if op := w.last(); op.Phase != Done || op.Error != "" || op.Warning != "" {
+		if op := w.last(); op.Phase != volumes.Done || op.Error != "" || op.Warning != "" {
 			t.Errorf("%+v: the recovery is %s: %s%s", tt, op.Phase, op.Error, op.Warning)
 		}
 		w.setGone("n1", nil)
@@ -114,14 +118,14 @@ func TestRecoveryLeavesAGlobalReaderBehind(t *testing.T) {
 	w := newLostWorld(t, manifest.Backup{}, "shop\n  db db:1 volume=data\n  mon mon:1 global volume=data:ro")
 	w.recover()
 	w.expectVolumes("n2/volume/shop_data")
-	if op := w.last(); op.Phase != Done || op.Error != "" {
+	if op := w.last(); op.Phase != volumes.Done || op.Error != "" {
 		t.Errorf("the recovery is %s: %s", op.Phase, op.Error)
 	}
 }
 
 func TestRecoveryFailsIfTheNodeReturns(t *testing.T) {
 	w := newLostWorld(t, manifest.Backup{}, shop)
-	w.hangs = Swapping
+	w.hangs = volumes.Swapping
 	w.recover()
 	w.hangs = ""
 	w.setGone("n1", nil)
@@ -151,7 +155,7 @@ func TestPlanRecovery(t *testing.T) {
 	} {
 		w := newWorld(t, manifest.Backup{Exclude: []string{tt.exclude}}, "shop\n  "+tt.services)
 		w.setGone("n1", tt.gone)
-		op, err := PlanRecovery(w.view(), w.now, "shop", Recovery{SnapshotSelection: w.selection(), Force: tt.force})
+		op, err := workflow.PlanRecovery(w.view(), w.now, "shop", workflow.Recovery{SnapshotSelection: w.selection(), Force: tt.force})
 		got := fmt.Sprint(err)
 		if err == nil {
 			got = fmt.Sprint("takes ", len(op.Lost))
@@ -164,32 +168,32 @@ func TestPlanRecovery(t *testing.T) {
 
 func TestRestoreAndUpdatePreemptRetention(t *testing.T) {
 	w := newWorld(t, manifest.Backup{Consistency: manifest.ConsistencyLive, BeforeUpdate: true}, shop)
-	w.hangs = Cleaning
-	w.start(Operation{Kind: Backup, Trigger: Manual})
+	w.hangs = volumes.Cleaning
+	w.start(volumes.Operation{Kind: volumes.Backup, Trigger: volumes.Manual})
 	first := w.last().ID
-	w.start(Operation{Kind: Verify, Trigger: Manual})
-	if op := w.last(); !strings.Contains(op.Status(w.view()).Waiting, first) {
-		t.Errorf("the queued operation does not name %s: %+v", first, op.Status(w.view()))
+	w.start(volumes.Operation{Kind: volumes.Verify, Trigger: volumes.Manual})
+	if op := w.last(); !strings.Contains(volumestatus.OfOperation(w.view(), &op).Waiting, first) {
+		t.Errorf("the queued operation does not name %s: %+v", first, volumestatus.OfOperation(w.view(), &op))
 	}
 	w.expect("snapshotting", status.Healthy)
 
 	w = newWorld(t, manifest.Backup{Consistency: manifest.ConsistencyLive, BeforeUpdate: true}, shop)
-	w.hangs = Cleaning
-	w.start(Operation{Kind: Backup, Trigger: Manual})
+	w.hangs = volumes.Cleaning
+	w.start(volumes.Operation{Kind: volumes.Backup, Trigger: volumes.Manual})
 	w.push("b", strings.ReplaceAll(shop, "web:1", "web:2"))
 	w.expect("snapshotting snapshotting web:2", status.Healthy)
-	w.start(Operation{Kind: Restore, Trigger: Manual})
+	w.start(volumes.Operation{Kind: volumes.Restore, Trigger: volumes.Manual})
 	w.expect("preparing swapping db:1", status.Healthy)
 	w.expectNotice("")
 }
 
 func TestFailedRetentionIsANotice(t *testing.T) {
 	w := newWorld(t, manifest.Backup{}, shop)
-	w.fails = Cleaning
-	w.start(Operation{Kind: Backup})
+	w.fails = volumes.Cleaning
+	w.start(volumes.Operation{Kind: volumes.Backup})
 	w.expectNotice(catalog.BackupRetentionFailed)
 	w.fails = ""
-	w.start(Operation{Kind: Backup})
+	w.start(volumes.Operation{Kind: volumes.Backup})
 	w.expectNotice("")
 }
 
@@ -205,7 +209,7 @@ func TestRetentionKeepsTheSnapshotOfTheLastDeployedRevision(t *testing.T) {
 		if n == 0 {
 			first = w.last().Parts[0].Snapshot.ID
 		}
-		if got := NeededSnapshots(w.view()); first == "" || !slices.Equal(got, []string{first}) {
+		if got := workflow.NeededSnapshots(w.view()); first == "" || !slices.Equal(got, []string{first}) {
 			t.Fatalf("after %d failed updates, retention keeps %v, want %s", n+1, got, first)
 		}
 	}
@@ -214,7 +218,7 @@ func TestRetentionKeepsTheSnapshotOfTheLastDeployedRevision(t *testing.T) {
 	}
 	w.push("c", version(100, ""))
 	w.push("d", version(101, ""))
-	if got := NeededSnapshots(w.view()); !slices.Equal(got, []string{w.last().Parts[0].Snapshot.ID}) {
+	if got := workflow.NeededSnapshots(w.view()); !slices.Equal(got, []string{w.last().Parts[0].Snapshot.ID}) {
 		t.Errorf("after two deployed revisions, retention keeps %v", got)
 	}
 }
@@ -223,16 +227,16 @@ func TestFailedDataRollbackIsNotReportedAsWithData(t *testing.T) {
 	w := newWorld(t, manifest.Backup{BeforeUpdate: true, Consistency: manifest.ConsistencyDump}, shop)
 	w.push("b", strings.ReplaceAll(shop, "web:1", "web:2"))
 	for _, tt := range []struct {
-		fails       Phase
+		fails       volumes.OperationPhase
 		pin, notice string
-	}{{Loading, "code only", catalog.VolumeRollbackFailed}, {"", "with data", ""}} {
-		op, _, err := PlanRollback(w.view(), "shop", "")
+	}{{volumes.Loading, "code only", catalog.VolumeRollbackFailed}, {"", "with data", ""}} {
+		op, _, err := volumestatus.PlanRollback(w.view(), "shop", "")
 		w.must(err)
 		w.fails = tt.fails
 		w.start(op)
 		w.run(48 * time.Hour) // the operation is forgotten
 		w.expectNotice(tt.notice)
-		if stack, _ := applied(w.view(), "shop"); !strings.Contains(stack.Pinned.Message, tt.pin) {
+		if stack, _ := coverage.Applied(w.view(), "shop"); !strings.Contains(stack.Pinned.Message, tt.pin) {
 			t.Errorf("the pin says %q, want %q", stack.Pinned.Message, tt.pin)
 		}
 	}
@@ -243,7 +247,7 @@ func TestScheduledRehearsal(t *testing.T) {
 	w := newWorld(t, manifest.Backup{Cron: "@daily", Consistency: manifest.ConsistencyLive, Verify: verify}, shop)
 	w.run(24 * time.Hour) // there is no snapshot to rehearse yet
 	w.expect("snapshotting", status.Healthy)
-	w.fails = Preparing
+	w.fails = volumes.Preparing
 	w.run(24 * time.Hour)
 	w.expect("snapshotting preparing", status.Healthy)
 	w.expectNotice(catalog.BackupVerifyFailed)
@@ -251,15 +255,15 @@ func TestScheduledRehearsal(t *testing.T) {
 	w.run(24 * time.Hour)
 	w.expect("snapshotting preparing", status.Healthy)
 	w.expectNotice("")
-	if b := Backups(w.view(), w.now, "shop")[0]; b.LastVerified.IsZero() || b.Snapshot != w.rehearsed {
+	if b := volumestatus.Backups(w.view(), w.now, "shop")[0]; b.LastVerified.IsZero() || b.Snapshot != w.rehearsed {
 		t.Errorf("rehearsed %s, but the status is %+v", w.rehearsed, b)
 	}
 
-	w.hangs = Preparing
+	w.hangs = volumes.Preparing
 	w.run(24 * time.Hour)
 	rehearsal := w.last().ID
-	w.start(Operation{Kind: Restore})
-	if e, _ := Operations.Get(w.view(), rehearsal); e.Value.Phase != Done || w.last().Phase != Preparing {
+	w.start(volumes.Operation{Kind: volumes.Restore})
+	if e, _ := volumes.Operations.Get(w.view(), rehearsal); e.Value.Phase != volumes.Done || w.last().Phase != volumes.Preparing {
 		t.Errorf("the restore is %s behind a rehearsal that is %s", w.last().Phase, e.Value.Phase)
 	}
 	w.expectNotice("")
@@ -277,7 +281,7 @@ func TestOnlyADumpCoversAHostPath(t *testing.T) {
 	} {
 		w := newWorld(t, manifest.Backup{Consistency: tt.consistency}, "shop\n  db db:1 "+tt.mounts)
 		got := ""
-		for _, part := range PartsOf(w.view(), "shop") {
+		for _, part := range coverage.PartsOf(w.view(), "shop") {
 			for _, vol := range part.Volumes {
 				got += fmt.Sprint(vol.Name, " ", part.InPlace)
 			}
@@ -290,14 +294,14 @@ func TestOnlyADumpCoversAHostPath(t *testing.T) {
 
 func TestStateBackupContinuesOnTheNewLeader(t *testing.T) {
 	w := newWorld(t, manifest.Backup{Consistency: manifest.ConsistencyLive, ClusterState: true}, shop)
-	w.hangs = Snapshotting
-	w.apply(CreateBackups(Operation{ID: "op", Stack: "shop"}, PartsOf(w.view(), "shop"), "n2", w.now)[1:])
+	w.hangs = volumes.Snapshotting
+	w.apply(workflow.CreateBackups(volumes.Operation{ID: "op", Stack: "shop"}, coverage.PartsOf(w.view(), "shop"), "n2", w.now)[1:])
 	w.run(0)
 	w.setGone("n2", &state.Gone{})
 	w.hangs = ""
 	w.run(0)
 	w.expectNotice("")
-	if op := w.last(); op.Phase != Done || op.Parts[0].Node != "n1" || op.Parts[0].Snapshot.ID == "" {
+	if op := w.last(); op.Phase != volumes.Done || op.Parts[0].Node != "n1" || op.Parts[0].Snapshot.ID == "" {
 		t.Errorf("got %+v", op)
 	}
 }
@@ -315,7 +319,7 @@ func TestCheckDumpSize(t *testing.T) {
 		{1 << 30, 100 << 30, false},
 		{10, 0, false}, // the size is unknown
 	} {
-		if got := CheckDumpSize(v, "shop", Part{}, tt.dump, tt.disk); (got != "") != tt.small {
+		if got := workflow.CheckDumpSize(v, "shop", volumes.Part{}, tt.dump, tt.disk); (got != "") != tt.small {
 			t.Errorf("%+v: got %q", tt, got)
 		}
 	}
@@ -337,10 +341,10 @@ func TestLastSuccessIsThatOfTheCurrentData(t *testing.T) {
 		"a rejected copy":       {saved: on("n2", "pg"), rejected: []string{"n2"}},
 		"one of several copies": {rejected: []string{"n2"}},
 	} {
-		h := history{
+		h := volumes.BackupHistory{
 			Results: map[string]api.BackupResult{"": {Snapshot: "abcd"}}, Saved: map[string][]state.Volume{"": tt.saved},
 		}
-		if got := h.currentResult(Part{Node: "n1", Volumes: on("n1", "pg")}, tt.rejected).Snapshot; got != tt.want {
+		if got := h.CurrentResult(volumes.Part{Node: "n1", Volumes: on("n1", "pg")}, tt.rejected).Snapshot; got != tt.want {
 			t.Errorf("%s: the last snapshot is %q, want %q", name, got, tt.want)
 		}
 	}
@@ -348,16 +352,16 @@ func TestLastSuccessIsThatOfTheCurrentData(t *testing.T) {
 
 func TestFailedRestoreStaysVisible(t *testing.T) {
 	w := newWorld(t, manifest.Backup{Consistency: manifest.ConsistencyLive}, shop)
-	restore := func(fails Phase, notice string) {
+	restore := func(fails volumes.OperationPhase, notice string) {
 		t.Helper()
 		w.fails = fails
-		w.start(Operation{Kind: Restore, Trigger: Manual})
+		w.start(volumes.Operation{Kind: volumes.Restore, Trigger: volumes.Manual})
 		w.run(10 * time.Minute)
 		w.expectNotice(notice)
 	}
-	restore(Preparing, api.ReasonRestoreFailed)
+	restore(volumes.Preparing, api.ReasonRestoreFailed)
 	restore("", "")
-	restore(Preparing, api.ReasonRestoreFailed)
-	w.run(failedRestoreTime)
+	restore(volumes.Preparing, api.ReasonRestoreFailed)
+	w.run(volumestatus.FailedRestoreTime)
 	w.expectNotice("")
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/volumes"
+	"github.com/gitopsd/gitopsd/reconcile/volumes/coverage"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -30,23 +31,23 @@ type planner struct {
 	v        *state.View
 	now      plan.Now
 	self     string
-	all      []state.Entry[Operation]
+	all      []state.Entry[volumes.Operation]
 	items    []state.Item
 	wake     time.Time
-	coverage *coverage
+	coverage *coverage.Index
 }
 
 // Step returns the next changes, and the log time at which to call it again if nothing changes.
 // leader is the ID of the calling node, and stacks lists those with backup policies. No other
 // decision may be proposed between taking the view and proposing the items.
 func Step(v *state.View, now plan.Now, leader string, stacks []string) (items []state.Item, wake time.Time) {
-	p := planner{v: v, now: now, self: leader, all: All(v), coverage: &coverage{v: v}}
+	p := planner{v: v, now: now, self: leader, all: volumes.AllOperations(v), coverage: coverage.New(v)}
 	for i, e := range p.all {
-		if e.Value.Phase != Done {
+		if e.Value.Phase != volumes.Done {
 			p.advance(e, i)
-		} else if op := e.Value; op.canRetire(v) {
-			op.Phase, op.Since = Retiring, now.Log
-			p.items = append(p.items, state.Item{Operations.Put(op.ID, e.Version, op)})
+		} else if op := e.Value; op.CanRetire(v) {
+			op.Phase, op.Since = volumes.Retiring, now.Log
+			p.items = append(p.items, state.Item{volumes.Operations.Put(op.ID, e.Version, op)})
 		}
 	}
 	for _, stack := range stacks {
@@ -77,20 +78,20 @@ func (p *planner) hasPassed(at time.Time) bool {
 }
 
 // advance moves an operation to its next phase if it can, and keeps its holds up to date.
-func (p *planner) advance(e state.Entry[Operation], position int) {
+func (p *planner) advance(e state.Entry[volumes.Operation], position int) {
 	op := e.Value
 	op.Parts = slices.Clone(op.Parts)
-	if op.Phase == Queued && op.Kind != Move && len(op.Lost) == 0 {
-		relocate(p.v, op.Parts)
+	if op.Phase == volumes.Queued && op.Kind != volumes.Move && len(op.Lost) == 0 {
+		coverage.FollowVolumes(p.v, op.Parts)
 	}
 	item, reassigned := p.reassignStateBackup(&op)
-	yielded := p.yield(&op) || op.endIfAbandoned()
+	yielded := p.yield(&op) || endIfAbandoned(&op)
 	failure := p.findFailure(&op)
 	if failure == "" && !reassigned && !yielded && p.isPhaseComplete(&op, position) {
 		item, failure = p.completePhase(&op)
 	}
 	if failure != "" {
-		op.fail(failure)
+		failOperation(&op, failure)
 	}
 	if op.IsDecided() && !e.Value.IsDecided() {
 		item = append(item, p.recordOutcome(&op)...)
@@ -99,62 +100,62 @@ func (p *planner) advance(e state.Entry[Operation], position int) {
 		op.Since = p.now.Log
 	}
 	if item = append(item, syncHolds(p.v, &op)...); len(item) > 0 || op.Phase != e.Value.Phase || reassigned {
-		p.items = append(p.items, append(item, Operations.Put(op.ID, e.Version, op)))
+		p.items = append(p.items, append(item, volumes.Operations.Put(op.ID, e.Version, op)))
 	}
 }
 
-func (op *Operation) fail(cause string) {
+func failOperation(op *volumes.Operation, cause string) {
 	op.Error = cause
-	if op.Phase == Loading && op.Rollback != nil {
+	if op.Phase == volumes.Loading && op.Rollback != nil {
 		op.Error += "; the stack stays pinned to " + op.Rollback.Revision.String() + ", with the newer data"
 	}
-	if op.Phase == Loading && slices.ContainsFunc(op.Parts, func(p Part) bool { return p.InPlace }) {
+	if op.Phase == volumes.Loading && slices.ContainsFunc(op.Parts, func(p volumes.Part) bool { return p.InPlace }) {
 		op.Error += "; the data on the host path may be partly restored"
 	}
 	switch op.Phase {
-	case Queued:
-		op.Phase = Done
-	case Swapping, RollingBack, Loading:
-		op.Phase = Aborting
+	case volumes.Queued:
+		op.Phase = volumes.Done
+	case volumes.Swapping, volumes.RollingBack, volumes.Loading:
+		op.Phase = volumes.Aborting
 	default:
-		op.Phase = Cleaning
+		op.Phase = volumes.Cleaning
 	}
 }
 
 // findFailure returns why an undecided operation cannot succeed, or "".
-func (p *planner) findFailure(op *Operation) string {
+func (p *planner) findFailure(op *volumes.Operation) string {
 	switch {
 	case op.IsDecided() || op.Error != "":
 		return ""
-	case op.Abort != "" || op.Phase == RollingBack: // the rollback may be committed at any moment
+	case op.Abort != "" || op.Phase == volumes.RollingBack: // the rollback may be committed at any moment
 		return op.Abort
 	}
 	for _, node := range op.Nodes() {
-		if !IsReachable(p.v, node) {
-			return "node " + nodeName(p.v, node) + " is unreachable" + op.recoveryHint()
+		if !volumes.IsReachable(p.v, node) {
+			return "node " + volumes.NodeName(p.v, node) + " is unreachable" + recoveryHint(op)
 		}
 		if r, _ := op.ReportOf(p.v, node); r.Error != "" {
 			op.IsUnreachable = r.IsUnreachable
-			return "on " + nodeName(p.v, node) + ": " + r.Error + op.emptyVolumeHint(p.v)
+			return "on " + volumes.NodeName(p.v, node) + ": " + r.Error + emptyVolumeHint(p.v, op)
 		}
 	}
-	volumes := op.volumes()
-	if op.awaitsTakeover() {
-		if volumes = op.Lost; IsReachable(p.v, volumes[0].Node) {
-			return "node " + nodeName(p.v, volumes[0].Node) + " is back, and its data is newer than the snapshot"
+	vols := op.Volumes()
+	if op.AwaitsTakeover() {
+		if vols = op.Lost; volumes.IsReachable(p.v, vols[0].Node) {
+			return "node " + volumes.NodeName(p.v, vols[0].Node) + " is back, and its data is newer than the snapshot"
 		}
 	}
-	for _, vol := range volumes {
-		if e, ok := p.v.Volumes.Get(Key(vol)); !ok || (e.Value.Removing != nil && op.Trigger != Prune) {
-			return "volume " + vol.Name + " is no longer on " + nodeName(p.v, vol.Node)
+	for _, vol := range vols {
+		if e, ok := p.v.Volumes.Get(volumes.Key(vol)); !ok || (e.Value.Removing != nil && op.Trigger != volumes.Prune) {
+			return "volume " + vol.Name + " is no longer on " + volumes.NodeName(p.v, vol.Node)
 		}
 	}
 	return cmp.Or(checkLoadable(p.v, op), p.checkUndo(op), p.checkDeadlines(op))
 }
 
-func (p *planner) checkDeadlines(op *Operation) string {
+func (p *planner) checkDeadlines(op *volumes.Operation) string {
 	limit := phaseTimeout
-	if op.Phase == Stopping {
+	if op.Phase == volumes.Stopping {
 		limit = stopTimeout
 	}
 	if p.hasPassed(plan.Later(op.Since, p.now.Resumed).Add(limit)) {
@@ -162,42 +163,42 @@ func (p *planner) checkDeadlines(op *Operation) string {
 	}
 	for _, part := range op.Parts {
 		limit := cmp.Or(part.Policy.MaxDowntime.Std(), stopTimeout)
-		isHeld := op.stops(part) && !op.HeldAt.IsZero() && op.Phase != Uploading
-		if isHeld && op.Kind == Backup && p.hasPassed(plan.Later(op.HeldAt, p.now.Resumed).Add(limit)) {
+		isHeld := op.Stops(part) && !op.HeldAt.IsZero() && op.Phase != volumes.Uploading
+		if isHeld && op.Kind == volumes.Backup && p.hasPassed(plan.Later(op.HeldAt, p.now.Resumed).Add(limit)) {
 			return fmt.Sprintf("the service was stopped for %s; raise backup.maxDowntime", limit)
 		}
 	}
 	return ""
 }
 
-func (p *planner) isPhaseComplete(op *Operation, position int) bool {
+func (p *planner) isPhaseComplete(op *volumes.Operation, position int) bool {
 	switch op.Phase {
-	case Queued:
-		return op.blocker(p.v, p.all, position) == nil && op.conflict(p.v) == nil
-	case Preparing: // a job may have started since the backup was queued
-		return len(op.pending(p.v)) == 0 && (op.Trigger != Scheduled || !wouldInterruptJob(p.v, op))
-	case Stopping:
-		return len(syncHolds(p.v, op)) == 0 && len(runningTasks(p.v, op)) == 0
-	case Aborting:
-		return len(runningUsers(p.v, op)) == 0 && !op.isBeingRecovered(p.v)
-	case Reverting:
-		return len(op.pending(p.v)) == 0 && !op.isBeingRecovered(p.v)
-	case RollingBack:
-		return op.IsRolledBack(p.v) && (isRetargeted(p.v, op.Stack) || p.hasPassed(op.Since.Add(startTimeout)))
-	case Starting:
-		starting, _ := unreadyServices(p.v, op)
+	case volumes.Queued:
+		return FindBlocker(p.v, op, p.all, position) == nil && op.FindConflict(p.v) == nil
+	case volumes.Preparing: // a job may have started since the backup was queued
+		return len(op.PendingNodes(p.v)) == 0 && (op.Trigger != volumes.Scheduled || !wouldInterruptJob(p.v, op))
+	case volumes.Stopping:
+		return len(syncHolds(p.v, op)) == 0 && len(RunningTasks(p.v, op)) == 0
+	case volumes.Aborting:
+		return len(runningUsers(p.v, op)) == 0 && !op.IsBeingRecovered(p.v)
+	case volumes.Reverting:
+		return len(op.PendingNodes(p.v)) == 0 && !op.IsBeingRecovered(p.v)
+	case volumes.RollingBack:
+		return IsRolledBack(p.v, op) && (isRetargeted(p.v, op.Stack) || p.hasPassed(op.Since.Add(startTimeout)))
+	case volumes.Starting:
+		starting, _ := UnreadyServices(p.v, op)
 		return len(starting) == 0 || p.hasPassed(op.Since.Add(startTimeout))
 	default:
-		return len(op.pending(p.v)) == 0
+		return len(op.PendingNodes(p.v)) == 0
 	}
 }
 
-// blocker returns an operation that a queued one waits for, or nil. position is its index in all.
-func (op *Operation) blocker(v *state.View, all []state.Entry[Operation], position int) *Operation {
+// FindBlocker returns an operation that a queued one waits for, or nil. position is its index in all.
+func FindBlocker(v *state.View, op *volumes.Operation, all []state.Entry[volumes.Operation], position int) *volumes.Operation {
 	for i := range all {
 		// Concurrent requests can commit out of order, so a later operation may have started.
 		other := &all[i].Value
-		if isAhead := i < position || other.Phase != Queued; isAhead && op.waitsFor(v, other) {
+		if isAhead := i < position || other.Phase != volumes.Queued; isAhead && waitsFor(v, op, other) {
 			return other
 		}
 	}
@@ -206,87 +207,74 @@ func (op *Operation) blocker(v *state.View, all []state.Entry[Operation], positi
 
 // waitsFor reports whether an earlier operation must end first. Those of one stack run in order, and
 // a node runs one scheduled backup per repository.
-func (op *Operation) waitsFor(v *state.View, earlier *Operation) bool {
-	if earlier.Unretired && earlier.IsDecided() && IsReachable(v, earlier.lostNode()) &&
-		volumes.SharesCopy(op.copies(), earlier.Lost) {
+func waitsFor(v *state.View, op *volumes.Operation, earlier *volumes.Operation) bool {
+	if earlier.Unretired && earlier.IsDecided() && volumes.IsReachable(v, earlier.LostNode()) &&
+		volumes.SharesCopy(op.Copies(), earlier.Lost) {
 		return true // it would take that data for its own old data
 	}
-	if earlier.Phase == Done || earlier.Phase == Discarding || earlier.Phase == Retiring {
+	if earlier.Phase == volumes.Done || earlier.Phase == volumes.Discarding || earlier.Phase == volumes.Retiring {
 		return false
 	}
-	if len(earlier.strandedOn(v)) > 0 {
-		return volumes.SharesCopy(op.volumes(), earlier.volumes())
+	if len(earlier.StrandedOn(v)) > 0 {
+		return volumes.SharesCopy(op.Volumes(), earlier.Volumes())
 	}
 	isOwnNode := func(node string) bool { return slices.Contains(op.Nodes(), node) }
-	related := op.Stack == earlier.Stack || slices.ContainsFunc(op.volumes(), func(vol state.Volume) bool {
-		return slices.ContainsFunc(earlier.volumes(), func(other state.Volume) bool { return overlaps(vol, other) })
+	related := op.Stack == earlier.Stack || slices.ContainsFunc(op.Volumes(), func(vol state.Volume) bool {
+		return slices.ContainsFunc(earlier.Volumes(), func(other state.Volume) bool { return volumes.Overlaps(vol, other) })
 	})
 	if !related {
-		if op.isRoutine() && earlier.isRoutine() { // it may need the stack that the earlier one stops
-			return !earlier.isFinished(v)
+		if op.IsRoutine() && earlier.IsRoutine() { // it may need the stack that the earlier one stops
+			return !earlier.IsFinished(v)
 		}
-		bothScheduled := op.Trigger == Scheduled && earlier.Trigger == Scheduled && earlier.Phase != Starting
+		bothScheduled := op.Trigger == volumes.Scheduled && earlier.Trigger == volumes.Scheduled && earlier.Phase != volumes.Starting
 		sameRepository := op.Parts[0].Policy.Repository == earlier.Parts[0].Policy.Repository
 		return bothScheduled && sameRepository && slices.ContainsFunc(earlier.Nodes(), isOwnNode)
 	}
 	switch earlier.Phase {
-	case Cleaning:
-		return !earlier.isFinished(v) || slices.ContainsFunc(earlier.pending(v), isOwnNode)
-	case Starting: // replicas stop one at a time
-		return op.Kind == Backup && op.Trigger != Update
+	case volumes.Cleaning:
+		return !earlier.IsFinished(v) || slices.ContainsFunc(earlier.PendingNodes(v), isOwnNode)
+	case volumes.Starting: // replicas stop one at a time
+		return op.Kind == volumes.Backup && op.Trigger != volumes.Update
 	default:
 		return true
 	}
 }
 
-// isRoutine reports whether an operation is a backup with the default policy that no deployment waits for. A cluster
-// runs one of those at a time.
-func (op *Operation) isRoutine() bool {
-	return op.Kind == Backup && op.Parts[0].Policy.Default && (op.Trigger == Scheduled || op.Trigger == Manual)
-}
-
-// isFinished reports whether nothing is left to do, except on unreachable nodes.
-func (op *Operation) isFinished(v *state.View) bool {
-	pending := op.pending(v)
-	canContinue := len(pending) == 0 || slices.ContainsFunc(pending, func(n string) bool { return IsReachable(v, n) })
-	return op.Phase == Done || (op.Phase == Cleaning && !canContinue) || len(op.strandedOn(v)) > 0
-}
-
 // completePhase takes the results of the current phase and enters the next one, unless it returns a
 // failure.
-func (p *planner) completePhase(op *Operation) (item state.Item, failure string) {
-	warning := op.collectReports(p.v)
+func (p *planner) completePhase(op *volumes.Operation) (item state.Item, failure string) {
+	warning := collectReports(p.v, op)
 	op.Warning = cmp.Or(warning, op.Warning)
 	switch op.Phase {
-	case Queued:
+	case volumes.Queued:
 		failure = p.admit(op)
-	case Measuring:
+	case volumes.Measuring:
 		item = applySizes(p.v, op)
-	case Syncing:
+	case volumes.Syncing:
 		item, failure = commitMove(p.v, op)
-	case Swapping:
+	case volumes.Swapping:
 		item, failure = takeOver(p.v, op)
 		item = append(item, forgetFailures(p.v, op)...)
-	case Reverting:
+	case volumes.Reverting:
 		item = undoTakeover(p.v, op)
-	case Cleaning:
+	case volumes.Cleaning:
 		item = p.recordRetention(op, warning)
-	case RollingBack:
+	case volumes.RollingBack:
 		item = rerunJobs(p.v, op.Stack, p.now.Log)
-	case Starting:
+	case volumes.Starting:
 		op.Downtime = measureDowntime(p.v, op)
-		if starting, failed := unreadyServices(p.v, op); len(starting)+len(failed) > 0 {
-			op.Warning = append(failed, starting...)[0] + unreadyEnding
+		if starting, failed := UnreadyServices(p.v, op); len(starting)+len(failed) > 0 {
+			op.Warning = append(failed, starting...)[0] + UnreadyEnding
 		}
-	case Retiring:
-		op.noteRetired(p.v, warning)
-	case Discarding:
+	case volumes.Retiring:
+		noteRetired(p.v, op, warning)
+	case volumes.Discarding:
 		op.OldData, op.Warning = warning != "", warning
 		item = deleteReports(p.v, op) // so that the phase can be repeated
 	default:
 	}
-	next := op.nextPhase()
-	if failure == "" && next == Stopping {
+	next := nextPhase(op)
+	if failure == "" && next == volumes.Stopping {
 		failure = p.beginStop(op)
 	}
 	if failure == "" {
@@ -296,11 +284,11 @@ func (p *planner) completePhase(op *Operation) (item state.Item, failure string)
 }
 
 // collectReports copies the snapshots from the reports, and returns an error that one of them has.
-func (op *Operation) collectReports(v *state.View) (warning string) {
+func collectReports(v *state.View, op *volumes.Operation) (warning string) {
 	for _, node := range op.Workers() {
 		r, _ := op.ReportOf(v, node)
 		if r.Error != "" {
-			warning = fmt.Sprintf("%s failed on %s: %s", op.Phase, nodeName(v, node), r.Error)
+			warning = fmt.Sprintf("%s failed on %s: %s", op.Phase, volumes.NodeName(v, node), r.Error)
 		}
 		for i := range op.Parts {
 			if s, ok := r.Snapshots[i]; ok && op.Parts[i].Node == node {
@@ -312,8 +300,8 @@ func (op *Operation) collectReports(v *state.View) (warning string) {
 }
 
 // admit checks the repositories, and adapts the backups that must not block a revision.
-func (p *planner) admit(op *Operation) string {
-	if op.Kind == Move {
+func (p *planner) admit(op *volumes.Operation) string {
+	if op.Kind == volumes.Move {
 		return ""
 	}
 	for i := range op.Parts {
@@ -321,33 +309,33 @@ func (p *planner) admit(op *Operation) string {
 		if part.Copy != "" {
 			continue
 		}
-		p.coverage.followPolicy(op, part)
-		if why := p.coverage.checkAccess(op, *part); why != "" {
+		p.coverage.FollowPolicy(op, part)
+		if why := p.coverage.CheckAccess(op, *part); why != "" {
 			return why
 		}
 		if err := CheckRepository(p.v, part.Policy.Repository, op.Stack); err != nil && !op.Foreign {
 			return err.Error()
 		}
 		cannotDump := part.Policy.Consistency == manifest.ConsistencyDump && part.ReadyTask(p.v, op.Stack) == nil
-		key, spec := state.ServiceKey(op.Stack, part.Service), memberOf(p.v, op.Stack, part.Service).spec
-		mayUseFiles := op.Trigger == Update || (op.Kind == Backup && isScaledAway(p.v, key, spec, *part))
-		if op.Rehearse && op.Trigger == Scheduled { // a backup may have finished since it was queued
-			part.Snapshot.ID = cmp.Or(lastResult(p.v, op.Stack, *part).Snapshot, part.Snapshot.ID)
+		key, spec := state.ServiceKey(op.Stack, part.Service), coverage.MemberOf(p.v, op.Stack, part.Service).Spec
+		mayUseFiles := op.Trigger == volumes.Update || (op.Kind == volumes.Backup && isScaledAway(p.v, key, spec, *part))
+		if op.Rehearse && op.Trigger == volumes.Scheduled { // a backup may have finished since it was queued
+			part.Snapshot.ID = cmp.Or(LastResult(p.v, op.Stack, *part).Snapshot, part.Snapshot.ID)
 		}
-		if op.Kind == Backup { // a task that is stopped for the backup no longer reports it
+		if op.Kind == volumes.Backup { // a task that is stopped for the backup no longer reports it
 			part.FormerPath = findFormerPath(p.v, op.Stack, *part)
 		}
-		if op.Trigger == Prune || (mayUseFiles && cannotDump && !part.InPlace) {
+		if op.Trigger == volumes.Prune || (mayUseFiles && cannotDump && !part.InPlace) {
 			part.Policy.Consistency = manifest.ConsistencyStopped
 		}
-		addGaps(p.v, op, part)
-		part.Unstopped = unstoppedWriters(p.v, op, *part)
+		coverage.AddGaps(p.v, op, part)
+		part.Unstopped = coverage.UnstoppedWriters(p.v, op, *part)
 	}
-	if unlisted := unlistedService(p.v, runningTasks(p.v, op)); unlisted != "" && op.Trigger == Update {
+	if unlisted := unlistedService(p.v, RunningTasks(p.v, op)); unlisted != "" && op.Trigger == volumes.Update {
 		op.Warning = "the snapshot was taken live, because " + unlisted +
 			" is no longer in Git and could not start again"
 		for i := range op.Parts {
-			if op.stops(op.Parts[i]) {
+			if op.Stops(op.Parts[i]) {
 				op.Parts[i].Policy.Consistency = manifest.ConsistencyLive
 			}
 		}
@@ -355,23 +343,23 @@ func (p *planner) admit(op *Operation) string {
 	if op.Rollback != nil {
 		op.Warning = describeLeftByRollback(p.v, op)
 	}
-	op.Cold = len(runningTasks(p.v, op)) == 0
+	op.Cold = len(RunningTasks(p.v, op)) == 0
 	return ""
 }
 
 // beginStop returns a failure instead of stopping tasks that could not start again.
-func (p *planner) beginStop(op *Operation) string {
+func (p *planner) beginStop(op *volumes.Operation) string {
 	if why := checkStop(p.v, op, p.now); why != "" {
 		return why
 	}
 	op.HeldAt, op.Warning = p.now.Log, cmp.Or(exposedLoad(p.v, op), op.Warning)
-	for _, t := range runningTasks(p.v, op) {
+	for _, t := range RunningTasks(p.v, op) {
 		if !slices.Contains(op.Stopped, t.Key()) {
 			op.Stopped = append(op.Stopped, t.Key())
 		}
 	}
 	for _, vol := range op.Lost {
-		for _, key := range usersOf(p.v, vol) {
+		for _, key := range coverage.UsersOf(p.v, vol) {
 			if !slices.Contains(op.Stopped, key) {
 				op.Stopped = append(op.Stopped, key)
 			}
@@ -381,13 +369,13 @@ func (p *planner) beginStop(op *Operation) string {
 }
 
 // recordOutcome returns the event and the other effects of a decided operation.
-func (p *planner) recordOutcome(op *Operation) (item state.Item) {
-	why := state.Reason{ID: ReasonSucceeded, Message: op.Summary(p.v) + " succeeded"}
+func (p *planner) recordOutcome(op *volumes.Operation) (item state.Item) {
+	why := state.Reason{ID: volumes.ReasonOperationSucceeded, Message: op.Summary(p.v) + " succeeded"}
 	if op.Error != "" {
-		why = state.Reason{ID: ReasonFailed, Message: op.Summary(p.v) + " failed: " + op.Error}
+		why = state.Reason{ID: volumes.ReasonOperationFailed, Message: op.Summary(p.v) + " failed: " + op.Error}
 	}
-	replaces := slices.ContainsFunc(op.Parts, func(p Part) bool { return !p.Snapshot.ReplacesNothing })
-	op.OldData = op.Error == "" && (op.Kind == Restore || op.Kind == Move) && replaces
+	replaces := slices.ContainsFunc(op.Parts, func(p volumes.Part) bool { return !p.Snapshot.ReplacesNothing })
+	op.OldData = op.Error == "" && (op.Kind == volumes.Restore || op.Kind == volumes.Move) && replaces
 	if op.IsAbandoned {
 		op.Warning = "the previous data was not put back; see `gitopsctl volume copies " + op.Stack + "`"
 	}
@@ -396,18 +384,18 @@ func (p *planner) recordOutcome(op *Operation) (item state.Item) {
 		if op.Error == "" {
 			op.Warning = cmp.Or(op.Warning, part.Snapshot.Suspect)
 		}
-		if op.Error == "" && op.Kind == Backup {
+		if op.Error == "" && op.Kind == volumes.Backup {
 			op.Warning = strings.Trim(op.Warning+"; "+describeOmissions(p.v, op.Stack, part), "; ")
 		}
 	}
 	switch {
-	case op.Kind == Backup:
+	case op.Kind == volumes.Backup:
 		item = p.recordBackup(op)
-	case op.Kind == Restore:
+	case op.Kind == volumes.Restore:
 		item = slices.Concat(p.recordRollback(op), recordUndo(p.v, op), renewIdentities(p.v, op), p.repeatJobs(op))
 	case op.Rehearse:
 		item = append(p.recordRehearsal(op), recordDamage(p.v, op)...)
-	case op.Kind == Verify:
+	case op.Kind == volumes.Verify:
 		item = recordDamage(p.v, op)
 	}
 	isRepeated := op.Undoes != "" && strings.HasSuffix(op.Error, RefusalNeedsDatabases) // with them
@@ -418,10 +406,10 @@ func (p *planner) recordOutcome(op *Operation) (item state.Item) {
 	return append(item, state.Set(state.EventKey(p.now.Log, eventOffset+len(p.items)), event))
 }
 
-func deleteReports(v *state.View, op *Operation) (item state.Item) {
-	for _, node := range op.withLostNode() {
-		if e, _ := Reports.OnNode(node).Get(v, op.ID); e.Version > 0 {
-			item = append(item, Reports.OnNode(node).Delete(op.ID, e.Version))
+func deleteReports(v *state.View, op *volumes.Operation) (item state.Item) {
+	for _, node := range op.WithLostNode() {
+		if e, _ := volumes.OperationReports.OnNode(node).Get(v, op.ID); e.Version > 0 {
+			item = append(item, volumes.OperationReports.OnNode(node).Delete(op.ID, e.Version))
 		}
 	}
 	return item
@@ -432,14 +420,14 @@ func (p *planner) collectOperations() {
 	finished := map[string]int{}
 	for _, e := range slices.Backward(p.all) {
 		op, keep := &e.Value, maxKeep
-		if op.Phase != Done || op.OldData || op.Unretired && p.v.Nodes.Ref(op.lostNode()) != nil {
+		if op.Phase != volumes.Done || op.OldData || op.Unretired && p.v.Nodes.Ref(op.LostNode()) != nil {
 			continue
 		}
 		if finished[op.Stack]++; finished[op.Stack] > keepFinished {
 			keep = minKeep
 		}
 		if p.hasPassed(op.Since.Add(keep)) {
-			p.items = append(p.items, append(deleteReports(p.v, op), Operations.Delete(op.ID, e.Version)))
+			p.items = append(p.items, append(deleteReports(p.v, op), volumes.Operations.Delete(op.ID, e.Version)))
 		}
 	}
 }

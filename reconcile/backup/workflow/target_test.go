@@ -1,4 +1,4 @@
-package workflow
+package workflow_test
 
 import (
 	"fmt"
@@ -8,7 +8,12 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/data/volumestatus"
+	"github.com/gitopsd/gitopsd/reconcile/backup/workflow"
+	"github.com/gitopsd/gitopsd/reconcile/operate/checkpoint"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
+	"github.com/gitopsd/gitopsd/reconcile/volumes/coverage"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -33,13 +38,13 @@ func TestRetentionKeepsTheDataFromBeforeTheFirstFailure(t *testing.T) {
 		v := w.view()
 		all := state.CopiesOf(v, "shop")
 		first := all[len(all)-1]
-		if len(all) != 4 || SupersededCheckpoints(all)[first.ID] || IsSpareCheckpoint(v, &first) {
+		if len(all) != 4 || checkpoint.SupersededCheckpoints(all)[first.ID] || checkpoint.IsSpareCheckpoint(v, &first) {
 			t.Errorf("%s: the first of these checkpoints may be deleted: %+v", consistency, all)
 		}
-		if snapshot := sorted(v, points, "")[0].Value.Parts[0].Snapshot.ID; !slices.Contains(NeededSnapshots(v), snapshot) {
+		if snapshot := volumes.SortedOperations(v, volumes.RollbackPoints, "")[0].Value.Parts[0].Snapshot.ID; !slices.Contains(workflow.NeededSnapshots(v), snapshot) {
 			t.Errorf("%s: the first snapshot may be deleted", consistency)
 		}
-		if _, plan, err := PlanRollback(v, "shop", ""); err != nil || plan.Backup != first.ID {
+		if _, plan, err := volumestatus.PlanRollback(v, "shop", ""); err != nil || plan.Backup != first.ID {
 			t.Errorf("%s: the command uses %+v (%v), want %s", consistency, plan, err, first.ID)
 		}
 	}
@@ -53,7 +58,7 @@ func TestStatusNamesTheSnapshotThatTheCommandUses(t *testing.T) {
 	w.checkpoints = false
 	w.push("c", strings.Replace(withTag(appWithDatabase, "2"), ":15", ":crash", 1))
 	update := w.shopStatus().Updates[0]
-	_, plan, err := PlanRollback(w.view(), "shop", update.Back)
+	_, plan, err := volumestatus.PlanRollback(w.view(), "shop", update.Back)
 	if err != nil || !plan.Time.Equal(update.Checkpoint) || w.now.Wall.Sub(plan.Time) > time.Hour {
 		t.Errorf("the status has %+v, and the command does %+v (%v)", update, plan, err)
 	}
@@ -69,7 +74,7 @@ func TestPromptSaysWhatLosesNothing(t *testing.T) {
 		w := newUndoWorld(t, withTag(text, "1"))
 		w.crashingImage = test.crashing
 		w.push("b", withTag(text, test.tag))
-		_, plan, err := PlanRollback(w.view(), "shop", "")
+		_, plan, err := volumestatus.PlanRollback(w.view(), "shop", "")
 		w.must(err)
 		w.expectText(plan.Alternative, test.want)
 	}
@@ -101,9 +106,9 @@ func (w *world) editCopies(edit func(*state.Copy) bool) {
 
 func (w *world) expectRestoreOf(name, checkpoint, image string) {
 	w.Helper()
-	op, plan, err := PlanRollback(w.view(), "shop", name)
+	op, plan, err := volumestatus.PlanRollback(w.view(), "shop", name)
 	w.must(err)
-	got := imagesOf(w.view().ServiceSpec(w.view().Releases.Ref(op.Rollback.Release).Value.Services["app"]))
+	got := coverage.ImagesOf(w.view().ServiceSpec(w.view().Releases.Ref(op.Rollback.Release).Value.Services["app"]))
 	if plan.Backup != checkpoint || got != image {
 		w.Errorf("it returns to %s with copy %s, want %s with %s", got, plan.Backup, image, checkpoint)
 	}
@@ -123,7 +128,7 @@ func TestRollbackFollowsTheHistoryWhicheverCheckpointsAreLeft(t *testing.T) {
 
 func (w *world) expectChoice(checkpoints ...string) {
 	w.Helper()
-	_, _, err := PlanRollback(w.view(), "shop", "")
+	_, _, err := volumestatus.PlanRollback(w.view(), "shop", "")
 	for _, id := range checkpoints {
 		w.expectText(fmt.Sprint(err), "`gitopsctl rollback shop "+id+" --with-data`")
 	}
@@ -153,12 +158,12 @@ func TestRollbackAsksIfTheHistoryIsCut(t *testing.T) {
 }
 
 func TestUndoOfAnApplicationWithoutFiles(t *testing.T) {
-	for refusedIn, want := range map[Phase]state.OutcomeKind{"": state.RolledBack, Preparing: state.Stalled, Swapping: state.Stalled} {
+	for refusedIn, want := range map[volumes.OperationPhase]state.OutcomeKind{"": state.RolledBack, volumes.Preparing: state.Stalled, volumes.Swapping: state.Stalled} {
 		w := newUndoWorld(t, withTag(appWithDatabase, "1"))
 		w.fails = refusedIn
-		database := SoleTaskOf(w.view(), "shop/db").ID
+		database := workflow.SoleTaskOf(w.view(), "shop/db").ID
 		w.push("b", withTag(appWithDatabase, "crash"))
-		if got := w.shopStatus().Outcome; got.Kind != want || SoleTaskOf(w.view(), "shop/db").ID != database {
+		if got := w.shopStatus().Outcome; got.Kind != want || workflow.SoleTaskOf(w.view(), "shop/db").ID != database {
 			t.Errorf("refused in %q: got %+v, want %s with the same database task", refusedIn, got, want)
 		}
 	}
@@ -168,11 +173,11 @@ func TestRestoreRepeatsTheJobsThatRanSince(t *testing.T) {
 	const text = "shop\n  app app:TAG after=migrate:completed\n  migrate job:TAG job after=db\n  db postgres:15 volume=rows"
 	restore := func(w *world, taken time.Time) string {
 		w.trace = nil
-		op := Operation{ID: fmt.Sprint("r", w.view().Index), Kind: Restore, Trigger: Manual, Stack: "shop", Parts: PartsOf(w.view(), "shop")}
+		op := volumes.Operation{ID: fmt.Sprint("r", w.view().Index), Kind: volumes.Restore, Trigger: volumes.Manual, Stack: "shop", Parts: coverage.PartsOf(w.view(), "shop")}
 		w.snapshotTime = taken
 		w.start(op)
 		svc, _ := w.view().Services.Get("shop/migrate")
-		return fmt.Sprintf("%d repeats, app runs: %t", svc.Value.Restart, SoleTaskOf(w.view(), "shop/app").ID != "")
+		return fmt.Sprintf("%d repeats, app runs: %t", svc.Value.Restart, workflow.SoleTaskOf(w.view(), "shop/app").ID != "")
 	}
 	w := newWorld(t, manifest.Backup{Consistency: manifest.ConsistencyStopped}, withTag(text, "1"))
 	w.run(time.Hour)
@@ -192,28 +197,28 @@ func TestRestoreRepeatsTheJobsThatRanSince(t *testing.T) {
 	restore(w, before)
 	w.run(time.Hour)
 	op := w.last()
-	w.expectText(op.Status(w.view()).Error, "the job shop/migrate fails on the restored data")
+	w.expectText(volumestatus.OfOperation(w.view(), &op).Error, "the job shop/migrate fails on the restored data")
 }
 
 func TestOperationForgetsThatAServiceWasNotReady(t *testing.T) {
 	w := newWorld(t, manifest.Backup{}, "shop\n  db postgres:15 volume=rows")
 	w.crashingImage = "postgres:15"
-	w.start(Operation{Kind: Restore, Trigger: Manual})
+	w.start(volumes.Operation{Kind: volumes.Restore, Trigger: volumes.Manual})
 	w.run(time.Hour)
 	op := w.last()
 	w.expectText(op.Warning, "shop/db is not ready")
 	w.crashingImage = ""
 	w.run(time.Hour)
-	if got := op.Status(w.view()); got.Warning+got.Error != "" {
+	if got := volumestatus.OfOperation(w.view(), &op); got.Warning+got.Error != "" {
 		t.Errorf("got %+v", got)
 	}
 }
 
 func TestMoveToANodeThatIsDrainedMeanwhileBlamesThatNode(t *testing.T) {
 	w := newWorld(t, manifest.Backup{}, "shop\n  db postgres:15 volume=rows")
-	op, err := PlanMove(w.view(), w.now, "n1/volume/shop_rows", "n2")
+	op, err := workflow.PlanMove(w.view(), w.now, "n1/volume/shop_rows", "n2")
 	w.must(err)
-	w.hangs = Preparing
+	w.hangs = volumes.Preparing
 	w.start(op)
 	w.setNode(2, state.Drained)
 	w.hangs = ""
@@ -227,8 +232,8 @@ func TestCopyAfterAnotherClientHasStartedIsNotTheOldVersions(t *testing.T) {
 	w.run(2 * time.Hour)
 	w.checkpoints = false // that of the worker fails
 	w.push("b", withTag(text, "2"))
-	request := api.CheckpointRequest{Task: SoleTaskOf(w.view(), "shop/web").ID, Previous: "app:1"}
-	if targets := CheckpointTargets(w.view(), request); len(targets) != 1 || targets[0].Images["worker"] != "app:2" {
+	request := api.CheckpointRequest{Task: workflow.SoleTaskOf(w.view(), "shop/web").ID, Previous: "app:1"}
+	if targets := checkpoint.Targets(w.view(), request); len(targets) != 1 || targets[0].Images["worker"] != "app:2" {
 		t.Errorf("got %+v", targets)
 	}
 }

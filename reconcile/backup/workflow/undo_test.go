@@ -1,4 +1,4 @@
-package workflow
+package workflow_test
 
 import (
 	"fmt"
@@ -7,11 +7,16 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/data/volumestatus"
 	"github.com/gitopsd/gitopsd/fixtures/kit/scenario"
+	"github.com/gitopsd/gitopsd/reconcile/backup/workflow"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
+	"github.com/gitopsd/gitopsd/reconcile/operate/checkpoint"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
+	"github.com/gitopsd/gitopsd/reconcile/volumes/coverage"
 	"github.com/gitopsd/gitopsd/reconcile/volumes/migration"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -21,16 +26,16 @@ func newUndoWorld(t *testing.T, text string) *world {
 	w := newWorld(t, manifest.Backup{}, text)
 	w.setNode(2, state.Paused)
 	w.checkpoints = true
-	w.fails = Preparing
+	w.fails = volumes.Preparing
 	return w
 }
 
 func (w *world) takeCheckpoint(t state.Task) {
-	request, isDue := CheckpointFor(w.view(), t, nil)
+	request, isDue := checkpoint.RequestFor(w.view(), t, nil)
 	if !isDue || t.Desired == state.DesiredStop || migration.HasStarted(w.view(), t) {
 		return
 	}
-	for _, target := range CheckpointTargets(w.view(), request) {
+	for _, target := range checkpoint.Targets(w.view(), request) {
 		if strings.Contains(target.Volume.Name, "large") {
 			target.Skipped = "is too large"
 		}
@@ -50,10 +55,10 @@ func (w *world) undoNotes(text string, obstacles map[string]string) string {
 	in, err := scenario.Intake("git", "f", text)
 	w.must(err)
 	var steps []plan.Step
-	for _, m := range membersOf(w.view(), "shop") {
-		steps = append(steps, plan.Step{Action: plan.ActReplace, Stack: "shop", Service: m.spec.Name})
+	for _, m := range coverage.MembersOf(w.view(), "shop") {
+		steps = append(steps, plan.Step{Action: plan.ActReplace, Stack: "shop", Service: m.Spec.Name})
 	}
-	return strings.Join(UndoNotes(w.view(), in.Bundle, steps, func([]state.Volume) map[string]string { return obstacles }), " ")
+	return strings.Join(workflow.UndoNotes(w.view(), in.Bundle, steps, func([]state.Volume) map[string]string { return obstacles }), " ")
 }
 
 func (w *world) shopStatus() status.StackStatus {
@@ -100,7 +105,7 @@ func TestPlanAdviceAndCommandAgree(t *testing.T) {
 			if command == "" || strings.Contains(command, "--partial") != isPartial || st.Updates[0].Checkpoint.IsZero() != isPartial {
 				t.Errorf("the advice is %q, with %+v", next, st.Updates)
 			}
-			if _, plan, err := PlanRollback(w.view(), "shop", ""); err != nil || strings.Join(plan.Lacks, "") != c.lack {
+			if _, plan, err := volumestatus.PlanRollback(w.view(), "shop", ""); err != nil || strings.Join(plan.Lacks, "") != c.lack {
 				t.Errorf("the command finds %q, %v", plan.Lacks, err)
 			}
 		})
@@ -113,7 +118,7 @@ func TestClientsRollbackLeavesASharedDatabaseRunning(t *testing.T) {
 			w := newUndoWorld(t, withTag(clientOfPg+pg+others, "1"))
 			w.push("b", withTag(clientOfPg+pg+others, "2"))
 			w.push("c", withTag(clientOfPg+pg+wikiOfPg, "2"))
-			op, plan, err := PlanRollback(w.view(), "shop", "")
+			op, plan, err := volumestatus.PlanRollback(w.view(), "shop", "")
 			if err != nil || fmt.Sprint(plan.Volumes) != "[/srv/app]" || len(plan.Lacks) != 1 {
 				t.Fatalf("got %+v, %v", plan, err)
 			}
@@ -130,7 +135,7 @@ func TestSharedDatabaseKeepsItsOwnCheckpoint(t *testing.T) {
 	for _, tag := range []string{"1", "2"} { // alone, and together with a client
 		w := newUndoWorld(t, withTag(text, "1"))
 		w.push("b", strings.Replace(withTag(text, tag), ":15", ":16", 1))
-		_, plan, err := PlanRollback(w.view(), "shop", "")
+		_, plan, err := volumestatus.PlanRollback(w.view(), "shop", "")
 		if err != nil || len(plan.Lacks) > 0 {
 			t.Fatalf("got %+v, %v", plan, err)
 		}
@@ -140,7 +145,7 @@ func TestSharedDatabaseKeepsItsOwnCheckpoint(t *testing.T) {
 }
 
 func TestUndoNotes(t *testing.T) {
-	obstacles := map[string]string{ObstacleOfOwnData + "n1/bind/srv/unwatched": "it cannot be watched"}
+	obstacles := map[string]string{workflow.ObstacleOfOwnData + "n1/bind/srv/unwatched": "it cannot be watched"}
 	for services, want := range map[string]string{
 		"app app:TAG after=pg" + pg:            "These can be rolled back automatically, with their data: shop/app.",
 		"app app:TAG after=pg replicas=2" + pg: "",
@@ -170,7 +175,7 @@ func TestUndoNamesWhatItLeaves(t *testing.T) {
 	}
 
 	w.push("b", withTag(text, "2"))
-	op, _, err := PlanRollback(w.view(), "shop", "")
+	op, _, err := volumestatus.PlanRollback(w.view(), "shop", "")
 	w.must(err)
 	w.fails = ""
 	w.start(op)
@@ -196,7 +201,7 @@ func TestReportOfAnUndoNamesWhatItLeaves(t *testing.T) {
 
 func TestDefaultBackupHasADirectoryBelowVarCache(t *testing.T) {
 	w := newWorld(t, defaultPolicy, "shop\n  a a:1 bind=/var/cache/ntfy\n  b b:1 bind=/var/log/app")
-	w.start(Operation{Kind: Backup})
+	w.start(volumes.Operation{Kind: volumes.Backup})
 	w.expectData("/var/cache/ntfy=saved /var/log/app=excluded")
 }
 
@@ -230,7 +235,7 @@ func TestCheckpointAfterADowngrade(t *testing.T) {
 			w.push(fmt.Sprint("c", i), withTag(text, tag))
 		}
 		update := w.shopStatus().Updates[0]
-		_, plan, err := PlanRollback(w.view(), "shop", update.Back)
+		_, plan, err := volumestatus.PlanRollback(w.view(), "shop", update.Back)
 		if err != nil || plan.Revision.Commit != scenario.Commit(want) || !plan.Time.Equal(update.Checkpoint) {
 			t.Errorf("after %s, the advice is %+v, and the command does %+v (%v); want commit %s", tags, update, plan, err, want)
 		}
@@ -241,14 +246,14 @@ func TestCheckpointAfterADowngrade(t *testing.T) {
 func TestUndoThatIsRefusedAfterTheStopStaysPaused(t *testing.T) {
 	const text, key = "shop\n  app app:TAG volume=data check deadline=2m", "shop/app"
 	w := newUndoWorld(t, withTag(text, "1"))
-	w.fails = Swapping
+	w.fails = volumes.Swapping
 	w.push("b", withTag(text, "slow"))
 	w.run(time.Minute)
 	why := state.Reason{ID: catalog.RouteErrors, Message: "it answers 500"}
-	w.apply(state.Item{state.Undos.Set(key, state.Undo{Task: SoleTaskOf(w.view(), key).ID, Why: why})})
+	w.apply(state.Item{state.Undos.Set(key, state.Undo{Task: workflow.SoleTaskOf(w.view(), key).ID, Why: why})})
 	w.run(0)
 	svc, _ := w.view().Services.Get(key)
-	if undo := state.UndoOf(w.view(), key, &svc.Value); undo.Refusal == "" || SoleTaskOf(w.view(), key).ID == "" {
+	if undo := state.UndoOf(w.view(), key, &svc.Value); undo.Refusal == "" || workflow.SoleTaskOf(w.view(), key).ID == "" {
 		t.Errorf("the service is %s, with the undo %+v, after %v", svc.Value.Step, undo, w.trace)
 	}
 }
@@ -274,7 +279,7 @@ func TestRestoreWarnsOfClientsThatGitDoesNotName(t *testing.T) {
 		next := w.nextStep()
 		w.expectText(next, want)
 		w.expectText("of "+w.shopStatus().Updates[0].OtherWriters, want)
-		_, plan, err := PlanRollback(w.view(), "shop", "")
+		_, plan, err := volumestatus.PlanRollback(w.view(), "shop", "")
 		w.must(err)
 		w.expectText(fmt.Sprint(plan.Warnings), want)
 	}

@@ -5,9 +5,11 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile/operate/checkpoint"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
+	"github.com/gitopsd/gitopsd/reconcile/volumes/coverage"
 	"github.com/gitopsd/gitopsd/reconcile/volumes/migration"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -25,13 +27,13 @@ type bump struct {
 	stack        string
 	declarations *manifest.Stack // of the revision
 	spec         *manifest.Service
-	targets      []CheckpointTarget
+	targets      []checkpoint.Target
 }
 
 func (b *bump) key() string { return state.ServiceKey(b.stack, b.spec.Name) }
 
 func (b *bump) hasOwnData() bool {
-	return slices.ContainsFunc(b.targets, func(t CheckpointTarget) bool { return !t.IsIndirect })
+	return slices.ContainsFunc(b.targets, func(t checkpoint.Target) bool { return !t.IsIndirect })
 }
 
 // undoForecast has the bumps of a plan, and what their nodes have found.
@@ -80,12 +82,13 @@ func UndoNotes(
 }
 
 func findBumps(v *state.View, b *manifest.Bundle, steps []plan.Step) (all []*bump) {
-	isOfSystem := func(t CheckpointTarget) bool { return t.Skipped == state.SkippedSystemPath }
+	isOfSystem := func(t checkpoint.Target) bool { return t.Skipped == state.SkippedSystemPath }
 	for _, step := range steps {
 		isListed := func(o *bump) bool { return o.stack == step.Stack && o.spec.Name == step.Service }
 		if spec := bumpedSpec(v, b, step); spec != nil && !slices.ContainsFunc(all, isListed) {
 			at := slices.IndexFunc(b.Stacks, func(s manifest.Stack) bool { return s.Name == step.Stack })
-			all = append(all, &bump{step.Stack, &b.Stacks[at], spec, slices.DeleteFunc(targetsOf(v, step.Stack, spec), isOfSystem)})
+			targets := slices.DeleteFunc(checkpoint.TargetsOf(v, step.Stack, spec), isOfSystem)
+			all = append(all, &bump{step.Stack, &b.Stacks[at], spec, targets})
 		}
 	}
 	slices.SortFunc(all, func(a, b *bump) int { return cmp.Compare(a.key(), b.key()) })
@@ -99,12 +102,12 @@ func bumpedSpec(v *state.View, b *manifest.Bundle, step plan.Step) *manifest.Ser
 	if at < 0 || !isKnown || step.Action != plan.ActReplace {
 		return nil
 	}
-	stack, _ := applied(v, step.Stack)
+	stack, _ := coverage.Applied(v, step.Stack)
 	spec := b.Stacks[at].Service(step.Service)
-	if spec == nil || imagesOf(spec) == imagesOf(v.ServiceSpec(svc.Value.Target)) {
+	if spec == nil || coverage.ImagesOf(spec) == coverage.ImagesOf(v.ServiceSpec(svc.Value.Target)) {
 		return nil
 	}
-	if !hasCheckpoints(v, stack, spec) && len(migration.OwnDatabases(v, step.Stack, spec)) == 0 {
+	if !checkpoint.HasCheckpoints(v, stack, spec) && len(migration.OwnDatabases(v, step.Stack, spec)) == 0 {
 		return nil
 	}
 	return spec
@@ -115,15 +118,15 @@ func (f *undoForecast) describe(b *bump) string {
 	databases, own := migration.DatabasesOf(f.v, b.stack, b.spec), migration.OwnDatabases(f.v, b.stack, b.spec)
 	svc, _ := f.v.Services.Get(b.key())
 	old := migration.CheckpointLeftBy(f.v, b.stack, b.spec)
-	isOlder := old != nil && migration.IsOlderImage(f.v, b.stack, b.spec, imagesOf(f.v.ServiceSpec(svc.Value.Target)))
+	isOlder := old != nil && migration.IsOlderImage(f.v, b.stack, b.spec, coverage.ImagesOf(f.v.ServiceSpec(svc.Value.Target)))
 	if !b.hasOwnData() && len(own) > 0 && !isOlder {
 		return f.describeDatabases(b, own)
 	}
-	if !b.hasOwnData() && len(databases) > 0 && len(own) == 0 && SharedStorageOf(f.v, b.stack, b.spec) == "" {
+	if !b.hasOwnData() && len(databases) > 0 && len(own) == 0 && checkpoint.SharedStorageOf(f.v, b.stack, b.spec) == "" {
 		return "" // it has nothing to undo; a shared database never rolls back for one of its clients
 	}
 	if isOlder {
-		note := b.key() + api.NoteOlderImage + ", on data that a newer one has used."
+		note := b.key() + volumes.NoteOlderImage + ", on data that a newer one has used."
 		if command := rollbackCommandFor(f.v, old); command != "" {
 			note += " To roll the data back too, first run `" + command + "`."
 		}
@@ -162,7 +165,7 @@ func (f *undoForecast) bumpsOf(stack string) []*bump {
 // partsOf returns the checkpoint that a bump would get.
 func (f *undoForecast) partsOf(b *bump) (parts []state.Copy) {
 	for _, t := range b.targets {
-		t.Skipped = cmp.Or(t.Skipped, f.obstacles[Key(t.Volume)])
+		t.Skipped = cmp.Or(t.Skipped, f.obstacles[volumes.Key(t.Volume)])
 		parts = append(parts, t.Copy)
 	}
 	return parts
@@ -198,7 +201,7 @@ func (f *undoForecast) gapsOf(b *bump) []string {
 			gaps = append(gaps, gap)
 		}
 	}
-	if target := SharedStorageOf(f.v, b.stack, b.spec); target != "" {
+	if target := checkpoint.SharedStorageOf(f.v, b.stack, b.spec); target != "" {
 		gaps = append(gaps, target+" is on shared storage")
 	}
 	return gaps
@@ -208,13 +211,13 @@ func (f *undoForecast) gapsOf(b *bump) []string {
 func (f *undoForecast) manualReasons(b *bump) (why []string) {
 	for _, t := range b.targets {
 		if t.IsIndirect {
-			why = append(why, f.obstacles[ObstacleOfDatabase+Key(t.Volume)])
+			why = append(why, f.obstacles[ObstacleOfDatabase+volumes.Key(t.Volume)])
 			continue
 		}
-		for _, key := range t.sharers {
+		for _, key := range t.Sharers {
 			why = append(why, key+" can also write to "+t.Volume.Name)
 		}
-		why = append(why, f.obstacles[ObstacleOfOwnData+Key(t.Volume)])
+		why = append(why, f.obstacles[ObstacleOfOwnData+volumes.Key(t.Volume)])
 	}
 	for _, key := range migration.DatabasesOf(f.v, b.stack, b.spec) {
 		why = append(why, f.whyNotUnit(b, key))
@@ -245,27 +248,27 @@ func (f *undoForecast) whyNotUnit(b *bump, database string) string {
 	if isBumped(database) {
 		return "its database " + database + " is updated too"
 	}
-	for _, m := range membersOf(f.v, b.stack) {
-		runs := !m.spec.Job() || isBumped(m.key())
-		if m.key() != b.key() && runs && slices.Contains(migration.DatabasesOf(f.v, b.stack, m.spec), database) {
-			return m.key() + " also uses " + database
+	for _, m := range coverage.MembersOf(f.v, b.stack) {
+		runs := !m.Spec.Job() || isBumped(m.Key())
+		if m.Key() != b.key() && runs && slices.Contains(migration.DatabasesOf(f.v, b.stack, m.Spec), database) {
+			return m.Key() + " also uses " + database
 		}
 	}
 	return ""
 }
 
 // describeLeftByRollback names what the newer images of a stack can write, and a rollback does not restore, or returns "".
-func describeLeftByRollback(v *state.View, op *Operation) string {
+func describeLeftByRollback(v *state.View, op *volumes.Operation) string {
 	old, _ := v.Releases.Get(op.Rollback.Release)
 	var newer []*manifest.Service
 	for key, e := range v.Services.Below(op.Stack + "/") {
 		spec := v.ServiceSpec(e.Value.Target)
-		if imagesOf(spec) != imagesOf(v.ServiceSpec(old.Value.Services[key[len(op.Stack)+1:]])) {
+		if coverage.ImagesOf(spec) != coverage.ImagesOf(v.ServiceSpec(old.Value.Services[key[len(op.Stack)+1:]])) {
 			newer = append(newer, spec)
 		}
 	}
-	_, rel := applied(v, op.Stack)
-	if left := migration.DescribeUnrestored(&rel.Stack, newer, op.volumes()); left != "" {
+	_, rel := coverage.Applied(v, op.Stack)
+	if left := migration.DescribeUnrestored(&rel.Stack, newer, op.Volumes()); left != "" {
 		return "the rollback leaves " + left
 	}
 	return ""

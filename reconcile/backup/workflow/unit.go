@@ -6,7 +6,9 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/data"
+	"github.com/gitopsd/gitopsd/reconcile/operate/checkpoint"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes/coverage"
 	"github.com/gitopsd/gitopsd/reconcile/volumes/migration"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -18,11 +20,11 @@ import (
 const RefusalNeedsDatabases = "it has used its own databases, which must go back too"
 
 // whyNotMember returns why a database cannot go back by itself with a client on a node, or "".
-func whyNotMember(v *state.View, key, node string, targets []CheckpointTarget) string {
+func whyNotMember(v *state.View, key, node string, targets []checkpoint.Target) string {
 	svc, _ := v.Services.Get(key)
 	spec := v.ServiceSpec(svc.Value.Target)
 	task := SoleTaskOf(v, key)
-	own := slices.DeleteFunc(slices.Clone(targets), func(t CheckpointTarget) bool { return state.ServiceKey(t.Stack, t.Service) != key })
+	own := slices.DeleteFunc(slices.Clone(targets), func(t checkpoint.Target) bool { return state.ServiceKey(t.Stack, t.Service) != key })
 	switch {
 	case migration.KeepsDataInMemory(v, key):
 		return "keeps data in memory"
@@ -32,7 +34,7 @@ func whyNotMember(v *state.View, key, node string, targets []CheckpointTarget) s
 		return "shares its network"
 	case slices.ContainsFunc(spec.Main().Mounts, mayHoldSocket):
 		return "may have a Unix socket on the host"
-	case len(own) == 0 || slices.ContainsFunc(own, func(t CheckpointTarget) bool { return t.IsShared || t.Skipped != "" }):
+	case len(own) == 0 || slices.ContainsFunc(own, func(t checkpoint.Target) bool { return t.IsShared || t.Skipped != "" }):
 		return "has no checkpoint of its own"
 	}
 	return ""
@@ -55,7 +57,7 @@ func SoleTaskOf(v *state.View, key string) (sole state.Task) {
 }
 
 // UnitOf returns the tasks of the databases that may form a unit with a new task.
-func UnitOf(v *state.View, t state.Task, targets []CheckpointTarget) (members []state.Task) {
+func UnitOf(v *state.View, t state.Task, targets []checkpoint.Target) (members []state.Task) {
 	for _, key := range migration.DatabasesOf(v, t.Stack, v.ServiceSpec(t.Spec)) {
 		if v.Format >= state.MachinesFormat && whyNotMember(v, key, t.Node, targets) == "" {
 			members = append(members, SoleTaskOf(v, key))
@@ -64,32 +66,23 @@ func UnitOf(v *state.View, t state.Task, targets []CheckpointTarget) (members []
 	return members
 }
 
-// TasksOf returns the tasks of some services.
-func TasksOf(v *state.View, keys []string) (tasks []state.Task) {
-	for _, key := range keys {
-		for _, e := range v.TasksOf(key) {
-			tasks = append(tasks, e.Value)
-		}
-	}
-	return tasks
-}
-
 // Companions returns the keys of the other services of a stack that the deployment has given the image of a task, and
 // that may have run it on one of some databases. Those that declare side-by-side versions do not count.
 func Companions(v *state.View, t state.Task, databases []string) (keys []string) {
-	stack, _ := applied(v, t.Stack)
+	stack, _ := coverage.Applied(v, t.Stack)
 	isShared := func(key string) bool { return slices.Contains(databases, key) }
 	for key, e := range v.Services.Below(t.Stack + "/") {
 		spec := v.ServiceSpec(e.Value.Target)
-		was := v.ServiceSpec(stableRelease(v, stack).Services[spec.Name])
-		if key == t.Key() || imagesOf(spec) != imagesOf(v.ServiceSpec(t.Spec)) || imagesOf(spec) == imagesOf(was) {
+		was := v.ServiceSpec(checkpoint.StableRelease(v, stack).Services[spec.Name])
+		images := coverage.ImagesOf(spec)
+		if key == t.Key() || images != coverage.ImagesOf(v.ServiceSpec(t.Spec)) || images == coverage.ImagesOf(was) {
 			continue
 		}
 		used := migration.OwnDatabases(v, t.Stack, spec)
 		if spec.Job() {
 			used = migration.DatabasesOf(v, t.Stack, spec)
 		}
-		hasRun := slices.ContainsFunc(TasksOf(v, []string{key}), func(o state.Task) bool {
+		hasRun := slices.ContainsFunc(coverage.TasksOf(v, []string{key}), func(o state.Task) bool {
 			return o.Spec == e.Value.Target && migration.HasStarted(v, o)
 		})
 		if (hasRun || e.Value.Migrated) && slices.ContainsFunc(used, isShared) {

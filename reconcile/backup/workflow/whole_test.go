@@ -1,4 +1,4 @@
-package workflow
+package workflow_test
 
 import (
 	"maps"
@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/gitopsd/gitopsd/reconcile/operate/checkpoint"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -33,7 +34,7 @@ func TestCheckpointsAreSupersededAsAWhole(t *testing.T) {
 				all = slices.Insert(all, 0, c)
 			}
 		}
-		superseded := SupersededCheckpoints(all)
+		superseded := checkpoint.SupersededCheckpoints(all)
 		maps.DeleteFunc(superseded, func(_ string, is bool) bool { return !is })
 		if got := strings.Join(state.Keys(superseded), " "); got != want {
 			t.Errorf("%s: got %q, want %q", history, got, want)

@@ -1,4 +1,4 @@
-package workflow
+package workflow_test
 
 import (
 	"cmp"
@@ -9,15 +9,19 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/data/volumestatus"
 	"github.com/gitopsd/gitopsd/fixtures/kit/scenario"
 	"github.com/gitopsd/gitopsd/fixtures/kit/statetest"
 	"github.com/gitopsd/gitopsd/reconcile/accept"
+	"github.com/gitopsd/gitopsd/reconcile/backup/workflow"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/decide"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/release/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
+	"github.com/gitopsd/gitopsd/reconcile/volumes/coverage"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -29,13 +33,13 @@ type world struct {
 	state         *state.State
 	now           plan.Now
 	policy        manifest.Backup
-	fails, hangs  Phase
+	fails, hangs  volumes.OperationPhase
 	crashingImage string // besides those with the tag crash
 	slowJobs      bool
-	checkpoints   bool            // the node takes them
-	sizes         map[string]Size // by volume key
-	rehearsed     string          // the snapshot of the last rehearsal
-	trace         []string        // starts of images, and phases that nodes worked on
+	checkpoints   bool                    // the node takes them
+	sizes         map[string]volumes.Size // by volume key
+	rehearsed     string                  // the snapshot of the last rehearsal
+	trace         []string                // starts of images, and phases that nodes worked on
 
 	isUnreachable bool // the repository is why it fails
 }
@@ -56,7 +60,7 @@ func newWorld(t *testing.T, policy manifest.Backup, text string) *world {
 	w := &world{T: t, state: statetest.New(), policy: policy,
 		now: plan.Now{Log: start, Wall: start, Calendar: daily{}}}
 	w.apply(state.Item{state.Set("git", state.Source{Name: "git", Yes: true}),
-		Repositories.Set("nas", api.Repository{})})
+		volumes.Repositories.Set("nas", api.Repository{})})
 	w.setNode(1, state.Active)
 	w.push("a", text)
 	w.setNode(2, state.Active)
@@ -115,7 +119,7 @@ func (w *world) run(skip time.Duration) {
 		w.now.Log = w.now.Log.Add(time.Second)
 		w.now.Wall = w.now.Log
 		w.apply(decide.Decide(w.view(), w.now).Items...)
-		items, _ := Step(w.view(), w.now, "n1", []string{"shop", "wiki"})
+		items, _ := workflow.Step(w.view(), w.now, "n1", []string{"shop", "wiki"})
 		w.apply(items...)
 		w.runTasks()
 		w.runAgents()
@@ -124,7 +128,7 @@ func (w *world) run(skip time.Duration) {
 
 func (w *world) runTasks() {
 	for id, e := range w.view().Tasks.All() {
-		if !IsReachable(w.view(), e.Value.Node) {
+		if !volumes.IsReachable(w.view(), e.Value.Node) {
 			continue
 		}
 		spec := w.view().ServiceSpec(e.Value.Spec)
@@ -160,29 +164,29 @@ func (w *world) runTasks() {
 
 // isInHangingPhase reports whether an operation waits for stops that the test withholds.
 func (w *world) isInHangingPhase() bool {
-	isAwaited := func(e state.Entry[Operation]) bool { return e.Value.Phase == w.hangs }
-	return (w.hangs == Stopping || w.hangs == Aborting) && slices.ContainsFunc(All(w.view()), isAwaited)
+	isAwaited := func(e state.Entry[volumes.Operation]) bool { return e.Value.Phase == w.hangs }
+	return (w.hangs == volumes.Stopping || w.hangs == volumes.Aborting) && slices.ContainsFunc(volumes.AllOperations(w.view()), isAwaited)
 }
 
 func (w *world) runAgents() {
-	for id, e := range Operations.All(w.view()) {
+	for id, e := range volumes.Operations.All(w.view()) {
 		op := &e.Value
-		if op.Phase == RollingBack && w.hangs != RollingBack && !op.IsRolledBack(w.view()) {
+		if op.Phase == volumes.RollingBack && w.hangs != volumes.RollingBack && !workflow.IsRolledBack(w.view(), op) {
 			st, _ := w.view().Stacks.Get("shop")
 			deployment.Follow(&st.Value, *op.Rollback, w.now.Log)
 			st.Value.Pinned = &state.Reason{ID: catalog.StackPinned}
 			w.apply(state.Item{state.Set("shop", st.Value)})
 		}
-		for _, node := range op.pending(w.view()) {
-			if !IsReachable(w.view(), node) {
+		for _, node := range op.PendingNodes(w.view()) {
+			if !volumes.IsReachable(w.view(), node) {
 				continue
 			}
-			if op.Phase == w.hangs || (op.Phase == Loading && op.Parts[0].ReadyTask(w.view(), "shop") == nil) {
+			if op.Phase == w.hangs || (op.Phase == volumes.Loading && op.Parts[0].ReadyTask(w.view(), "shop") == nil) {
 				continue
 			}
-			snapshot := Snapshot{ID: id, Time: cmp.Or(w.snapshotTime, w.now.Wall),
+			snapshot := volumes.PartSnapshot{ID: id, Time: cmp.Or(w.snapshotTime, w.now.Wall),
 				Dump: op.Parts[0].Policy.Consistency == manifest.ConsistencyDump}
-			r := Report{Phase: op.Phase, Done: true, Snapshots: map[int]Snapshot{0: snapshot}, Sizes: w.sizes}
+			r := volumes.OperationReport{Phase: op.Phase, Done: true, Snapshots: map[int]volumes.PartSnapshot{0: snapshot}, Sizes: w.sizes}
 			for i := 1; i < len(op.Parts) && w.policy.Default; i++ {
 				r.Snapshots[i] = snapshot
 			}
@@ -193,19 +197,19 @@ func (w *world) runAgents() {
 				r.Error = "disk full"
 				r.IsUnreachable = w.isUnreachable
 			}
-			if w.apply(state.Item{Reports.OnNode(node).Set(id, r)}); op.Phase != Cleaning {
+			if w.apply(state.Item{volumes.OperationReports.OnNode(node).Set(id, r)}); op.Phase != volumes.Cleaning {
 				w.trace = append(w.trace, string(op.Phase))
 			}
 		}
 	}
 }
 
-func (w *world) start(op Operation) {
+func (w *world) start(op volumes.Operation) {
 	op.ID, op.Stack = fmt.Sprint("op", w.view().Index), "shop"
 	if op.Parts == nil {
-		op.Parts = PartsOf(w.view(), "shop")
+		op.Parts = coverage.PartsOf(w.view(), "shop")
 	}
-	w.apply(state.Item{Create(op, w.now)})
+	w.apply(state.Item{volumes.CreateOperation(op, w.now)})
 	w.run(0)
 }
 
@@ -221,7 +225,7 @@ func (w *world) expect(trace string, health status.Health) {
 
 func (w *world) expectNotice(id string) {
 	w.Helper()
-	if got := append(Notices(w.view(), w.now), api.Notice{})[0]; got.ID != id {
+	if got := append(volumestatus.Notices(w.view(), w.now), api.Notice{})[0]; got.ID != id {
 		w.Errorf("got notice %v, want %q", got, id)
 	}
 }
@@ -233,7 +237,7 @@ func TestHoldsHaveIndependentOwnersAndNoDeadline(t *testing.T) {
 	w.apply(state.Item{state.Holds.Set("shop/user", state.Hold{})})
 	version := w.view().Index
 	w.run(0)
-	w.start(Operation{Kind: Backup})
+	w.start(volumes.Operation{Kind: volumes.Backup})
 	w.expect("snapshotting", status.Suspended)
 	w.push("b", "shop\n  db db:1 volume=data\n  web web:2 rollout-deadline=5m\n  seed seed:1 job")
 	w.run(time.Hour)
@@ -246,31 +250,31 @@ func TestHoldsHaveIndependentOwnersAndNoDeadline(t *testing.T) {
 func TestStoppedServiceStartsAgain(t *testing.T) {
 	w := newWorld(t, manifest.Backup{}, shop)
 	w.setNode(1, state.Paused)
-	for phase, trace := range map[Phase]string{Preparing: "preparing", Snapshotting: "preparing snapshotting db:1"} {
+	for phase, trace := range map[volumes.OperationPhase]string{volumes.Preparing: "preparing", volumes.Snapshotting: "preparing snapshotting db:1"} {
 		w.fails = phase
-		w.start(Operation{Kind: Backup})
+		w.start(volumes.Operation{Kind: volumes.Backup})
 		w.expect(trace, status.Healthy)
 		w.expectNotice(catalog.BackupFailed)
 	}
-	w.fails, w.hangs = "", Snapshotting
-	w.start(Operation{Kind: Backup})
+	w.fails, w.hangs = "", volumes.Snapshotting
+	w.start(volumes.Operation{Kind: volumes.Backup})
 	w.expect("preparing", status.Suspended)
 	w.run(time.Hour)
 	w.expect("db:1", status.Healthy)
 	w.hangs = ""
-	w.start(Operation{Kind: Backup})
+	w.start(volumes.Operation{Kind: volumes.Backup})
 	w.expectNotice("")
 }
 
 func TestScheduledBackupWaitsForAJobThatStartsDuringTheUpload(t *testing.T) {
 	w := newWorld(t, manifest.Backup{Cron: "@daily"}, shop)
-	w.hangs, w.slowJobs = Preparing, true
+	w.hangs, w.slowJobs = volumes.Preparing, true
 	w.run(24 * time.Hour)
 	w.push("b", shop+"\n  report report:1 job volume=data")
 	w.hangs = ""
 	for _, running := range []bool{true, false} {
 		w.slowJobs = running
-		if w.run(0); slices.Contains(w.trace, string(Snapshotting)) == running {
+		if w.run(0); slices.Contains(w.trace, string(volumes.Snapshotting)) == running {
 			t.Errorf("job running: %t, trace: %v", running, w.trace)
 		}
 	}
@@ -304,14 +308,14 @@ func TestUpdateWaitsForItsSnapshot(t *testing.T) {
 	w := newWorld(t, manifest.Backup{BeforeUpdate: true, Consistency: manifest.ConsistencyLive}, shop)
 	w.push("b", shop+" env.A=1")
 	w.expect("web:1", status.Healthy)
-	w.fails = Snapshotting
+	w.fails = volumes.Snapshotting
 	w.push("c", strings.ReplaceAll(shop, "web:1", "web:2"))
 	w.expect("snapshotting", status.Progressing)
 	w.fails = ""
-	w.run(retryDelay)
+	w.run(workflow.RetryDelay)
 	w.expect("snapshotting web:2", status.Healthy)
 
-	w.hangs = Snapshotting
+	w.hangs = volumes.Snapshotting
 	w.refresh("db", "new")
 	w.hangs = ""
 	w.run(0)
@@ -326,29 +330,29 @@ func TestRollbackNeverStartsTheNewImageOnRestoredData(t *testing.T) {
 	w.push("b", version(2))
 	w.push("c", version(3))
 	w.expect("snapshotting migrate:2 db:2 snapshotting migrate:3 db:3", status.Healthy)
-	op, plan, err := PlanRollback(w.view(), "shop", "a")
+	op, plan, err := volumestatus.PlanRollback(w.view(), "shop", "a")
 	w.must(err)
-	first := sorted(w.view(), points, "")[0]
+	first := volumes.SortedOperations(w.view(), volumes.RollbackPoints, "")[0]
 	if plan.Backup != first.Value.ID || op.Parts[0].Images["db"] != "db:1@sha256:db:1" {
 		t.Errorf("chose %+v with %v", plan, op.Parts[0].Images)
 	}
 	w.start(op)
 	w.expect("preparing swapping db:1 migrate:1", status.Healthy)
-	w.apply(state.Item{points.Delete("shop/"+plan.Backup, first.Version)})
-	if _, plan, err = PlanRollback(w.view(), "shop", "a"); err == nil {
+	w.apply(state.Item{volumes.RollbackPoints.Delete("shop/"+plan.Backup, first.Version)})
+	if _, plan, err = volumestatus.PlanRollback(w.view(), "shop", "a"); err == nil {
 		t.Errorf("offered data that a newer image has changed: %+v", plan)
 	}
 }
 
 func TestDumpLoadsWithoutClientsAndRevertsOnFailure(t *testing.T) {
 	w := newWorld(t, manifest.Backup{Consistency: manifest.ConsistencyDump}, shop)
-	for phase, trace := range map[Phase]string{
-		"":       "preparing swapping db:1 loading web:1",
-		Swapping: "preparing swapping reverting db:1 web:1",
-		Loading:  "preparing swapping db:1 loading reverting db:1 web:1",
+	for phase, trace := range map[volumes.OperationPhase]string{
+		"":               "preparing swapping db:1 loading web:1",
+		volumes.Swapping: "preparing swapping reverting db:1 web:1",
+		volumes.Loading:  "preparing swapping db:1 loading reverting db:1 web:1",
 	} {
 		w.fails = phase
-		w.start(Operation{Kind: Restore})
+		w.start(volumes.Operation{Kind: volumes.Restore})
 		w.expect(trace, status.Healthy)
 	}
 }
@@ -356,7 +360,7 @@ func TestDumpLoadsWithoutClientsAndRevertsOnFailure(t *testing.T) {
 func TestLastSnapshotCoversAServiceThatAwaitedPruning(t *testing.T) {
 	const settings = "settings prune-volumes=on\n"
 	w := newWorld(t, manifest.Backup{}, settings+shop)
-	w.fails = Snapshotting
+	w.fails = volumes.Snapshotting
 	w.push("b", settings+"shop\n  web web:1\n  big big:1 reserve=64GiB")
 	w.expectNotice("")
 	w.push("c", settings+"other\n  web web:1")
@@ -368,7 +372,7 @@ func TestPruningWaitsForALastSnapshot(t *testing.T) {
 	for _, next := range []string{"shop\n  web web:1", "other\n  web web:1"} {
 		w := newWorld(t, manifest.Backup{}, settings+shop)
 		key, _, _ := w.view().Volumes.Last()
-		w.fails = Snapshotting
+		w.fails = volumes.Snapshotting
 		expect := func(when string, wantMarked, wantWaits bool) {
 			t.Helper()
 			_, waits := state.FinalSnapshots.Get(w.view(), key)
@@ -387,18 +391,18 @@ func TestPruningWaitsForALastSnapshot(t *testing.T) {
 		w.push("d", settings+next)
 		expect("after pruning again", true, true)
 		w.fails = ""
-		w.run(retryDelay)
+		w.run(workflow.RetryDelay)
 		expect("after the snapshot", true, false)
 	}
 }
 
 func TestHoldsCoverVolumesFrom(t *testing.T) {
 	w := newWorld(t, manifest.Backup{}, "shop\n  db db:1 anonymous=/data\n  web web:1 replicas=2")
-	_, rel := applied(w.view(), "shop")
+	_, rel := coverage.Applied(w.view(), "shop")
 	web := w.view().ServiceSpec(rel.Services["web"])
 	web.Containers[0].VolumesFrom = []manifest.ContainerRef{{Service: "db", Container: "db"}}
-	op := Operation{Kind: Restore, Stack: "shop", Parts: PartsOf(w.view(), "shop")}
-	if got := len(runningUsers(w.view(), &op)); got != 3 {
+	op := volumes.Operation{Kind: volumes.Restore, Stack: "shop", Parts: coverage.PartsOf(w.view(), "shop")}
+	if got := len(workflow.RunningUsers(w.view(), &op)); got != 3 {
 		t.Errorf("a restore stops %d tasks, want 3", got)
 	}
 }
@@ -412,7 +416,7 @@ func TestMove(t *testing.T) {
 		"db db:1 volume=a reserve=6GiB":                                                 "could not start",
 	} {
 		w := newWorld(t, manifest.Backup{}, "shop\n  "+services)
-		op, err := PlanMove(w.view(), w.now, Key(PartsOf(w.view(), "shop")[0].Volumes[0]), "")
+		op, err := workflow.PlanMove(w.view(), w.now, volumes.Key(coverage.PartsOf(w.view(), "shop")[0].Volumes[0]), "")
 		got := fmt.Sprint(err)
 		if err == nil {
 			w.start(op)
@@ -434,15 +438,15 @@ func TestReplicaThatWasScaledAwayNeedsNoDump(t *testing.T) {
 	const db = "shop\n  db db:1 anonymous=/data replicas="
 	w := newWorld(t, manifest.Backup{Consistency: manifest.ConsistencyDump}, db+"2")
 	w.push("b", db+"1")
-	w.start(Operation{Kind: Backup, Trigger: Manual})
-	if got := All(w.view())[0].Value.Parts[1].Policy.Consistency; got != manifest.ConsistencyStopped {
+	w.start(volumes.Operation{Kind: volumes.Backup, Trigger: volumes.Manual})
+	if got := volumes.AllOperations(w.view())[0].Value.Parts[1].Policy.Consistency; got != manifest.ConsistencyStopped {
 		t.Errorf("the second replica has the consistency %s", got)
 	}
 }
 
 func TestExpired(t *testing.T) {
 	all := []api.Snapshot{
-		{ID: "other-cluster", Cluster: "old"}, {ID: "other-replica", Replica: "2"}, {ID: "update", Trigger: Update},
+		{ID: "other-cluster", Cluster: "old"}, {ID: "other-replica", Replica: "2"}, {ID: "update", Trigger: volumes.Update},
 		{ID: "lost1", NodeID: "lost"}, {ID: "lost2", NodeID: "lost"},
 		{ID: "dropped", Volumes: map[string]string{"v": "/v"}},
 		{ID: "a"}, {ID: "b"}, {ID: "c"}, {ID: "latest"}, {ID: "future"},
@@ -456,10 +460,10 @@ func TestExpired(t *testing.T) {
 		want   string
 	}{{0, 0, ""}, {2, 0, "b a lost1"}, {0, 1, "c b a lost1"}, {2, 2500 * time.Millisecond, "a lost1"}} {
 		policy := manifest.Backup{KeepLast: tt.last, KeepWithin: manifest.Duration(tt.within)}
-		if got := strings.Join(Expired(all, all[9], policy), " "); got != tt.want {
+		if got := strings.Join(workflow.Expired(all, all[9], policy), " "); got != tt.want {
 			t.Errorf("%+v: got %q", tt, got)
 		}
-		if got := Expired(all, api.Snapshot{ID: "missing"}, policy); len(got) > 0 {
+		if got := workflow.Expired(all, api.Snapshot{ID: "missing"}, policy); len(got) > 0 {
 			t.Errorf("expired %v without a good snapshot", got)
 		}
 	}
@@ -467,10 +471,10 @@ func TestExpired(t *testing.T) {
 
 func TestAFailedBackupSaysHowToEndItsNotice(t *testing.T) {
 	w := newWorld(t, manifest.Backup{}, shop)
-	w.fails = Preparing
-	w.start(Operation{Kind: Backup})
+	w.fails = volumes.Preparing
+	w.start(volumes.Operation{Kind: volumes.Backup})
 	w.expect("preparing", status.Healthy)
-	if got := Notices(w.view(), w.now)[0]; !strings.Contains(got.Next, "`gitopsctl volume backup shop`") {
+	if got := volumestatus.Notices(w.view(), w.now)[0]; !strings.Contains(got.Next, "`gitopsctl volume backup shop`") {
 		t.Errorf("got %v", got)
 	}
 }

@@ -26,21 +26,18 @@ type DataRollback struct {
 // RollbackPlanner plans the command for a revision, which may be empty. It returns false if the command would refuse.
 type RollbackPlanner func(v *state.View, stack, revision string) (DataRollback, bool)
 
-var planRollback RollbackPlanner
-
-// DeclareRollbackPlanner registers the planner of the command. Call it from init.
-func DeclareRollbackPlanner(plan RollbackPlanner) { planRollback = plan }
-
 // FindDataRollback returns the rollback to the data with which a service left its old spec, or after a downgrade its
 // current one. It prefers the given revision, which may be empty.
-func FindDataRollback(v *state.View, stack, revision string, old, current *manifest.Service) (DataRollback, bool) {
+func FindDataRollback(
+	v *state.View, stack, revision string, old, current *manifest.Service, planRollback RollbackPlanner,
+) (DataRollback, bool) {
 	wanted := old
 	c := CheckpointLeftBy(v, stack, old)
 	if own := CheckpointLeftBy(v, stack, current); c == nil && own != nil {
 		wanted = current
 		c = own
 	}
-	if planRollback == nil || c == nil && !isInSnapshot(v, stack, old) {
+	if c == nil && !isInSnapshot(v, stack, old) {
 		return DataRollback{}, false
 	}
 	revisions := []string{revision}

@@ -20,7 +20,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/data/volumeops"
 	"github.com/gitopsd/gitopsd/cluster/disk/filetree"
 	"github.com/gitopsd/gitopsd/cluster/internal/durable"
-	"github.com/gitopsd/gitopsd/reconcile/backup/failover"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 )
 
 // Entries of a copy's directory.
@@ -60,7 +60,7 @@ func (c Copy) Scan(ctx context.Context) (all []*filetree.Index, err error) {
 
 // Recover completes an interrupted update, and returns what the trees then hold. The result is zero if they are not a
 // usable copy. A damaged copy is given up, so that the next pass repairs it.
-func (c Copy) Recover() (stamp plan.Copy, err error) {
+func (c Copy) Recover() (stamp volumes.StandbyCopy, err error) {
 	if err := os.MkdirAll(c.Dir, 0o700); err != nil {
 		return stamp, err
 	}
@@ -86,7 +86,7 @@ func (c Copy) Recover() (stamp plan.Copy, err error) {
 		err = errors.Join(err, missing)
 	}
 	if err != nil {
-		return plan.Copy{}, errors.Join(fmt.Errorf("the copy is damaged: %w", err), c.giveUp())
+		return volumes.StandbyCopy{}, errors.Join(fmt.Errorf("the copy is damaged: %w", err), c.giveUp())
 	}
 	return stamp, nil
 }
@@ -98,7 +98,7 @@ func (c Copy) CheckTaken(taken time.Time) error {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil // it is deleted after the installation, which itself fails without the trees
 	}
-	var stamp plan.Copy
+	var stamp volumes.StandbyCopy
 	if err := errors.Join(err, json.Unmarshal(raw, &stamp)); err != nil {
 		return err
 	}
@@ -110,7 +110,7 @@ func (c Copy) CheckTaken(taken time.Time) error {
 }
 
 // Adopt moves trees that a stamp describes into the place of a copy that has none yet.
-func (c Copy) Adopt(trees []string, stamp plan.Copy) error {
+func (c Copy) Adopt(trees []string, stamp volumes.StandbyCopy) error {
 	raw, err := json.Marshal(stamp)
 	if err != nil {
 		return err
@@ -219,7 +219,7 @@ func (c Copy) Receive(stream io.Reader, name string, asked time.Time) error {
 	if err != nil {
 		return err
 	}
-	stamp, err := json.Marshal(plan.Copy{
+	stamp, err := json.Marshal(volumes.StandbyCopy{
 		Taken: asked.Add(summary.Delay).UTC(), Sent: counted.bytes, Pause: summary.Pause, Restored: c.Restored,
 		Began: c.Began,
 	})

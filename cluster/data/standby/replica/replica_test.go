@@ -18,7 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/gitopsd/gitopsd/cluster/disk/filetree"
-	"github.com/gitopsd/gitopsd/reconcile/backup/failover"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 )
 
 // pair is two trees with their copy.
@@ -274,7 +274,7 @@ func TestOlderCopyIsNotInstalled(t *testing.T) {
 	if err := c.CheckTaken(taken); err != nil {
 		t.Errorf("after an installation: %v", err)
 	}
-	if err := c.Adopt(nil, plan.Copy{Taken: taken}); err != nil {
+	if err := c.Adopt(nil, volumes.StandbyCopy{Taken: taken}); err != nil {
 		t.Fatal(err)
 	}
 	if same, later := c.CheckTaken(taken), c.CheckTaken(taken.Add(time.Second)); same != nil || later == nil {

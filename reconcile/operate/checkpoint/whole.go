@@ -1,12 +1,13 @@
-package workflow
+package checkpoint
 
 import (
 	"slices"
 	"strings"
 
-	"github.com/gitopsd/gitopsd/cluster/disk/hostpath"
 	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
+	"github.com/gitopsd/gitopsd/reconcile/volumes/coverage"
 	"github.com/gitopsd/gitopsd/reconcile/volumes/migration"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -26,7 +27,7 @@ func SupersededCheckpoints(all []state.Copy) map[string]bool {
 			continue
 		}
 		service, _, _ := strings.Cut(c.Task, ".")
-		key := series{Key(c.Volume), service}
+		key := series{volumes.Key(c.Volume), service}
 		isKept := !seen[key]
 		seen[key] = true
 		if c.IsUsable() && !c.IsInterim {
@@ -49,7 +50,7 @@ func IsSpareCheckpoint(v *state.View, c *state.Copy) bool {
 	if c.Kind != state.CopyCheckpoint {
 		return false
 	}
-	stack, _ := applied(v, c.Stack)
+	stack, _ := coverage.Applied(v, c.Stack)
 	isOpen := stack.Applied != nil && (stack.Outcome.Kind == "" || stack.Outcome.Kind == state.Stalled)
 	if isOpen && (c.Created.Equal(stack.Outcome.Started) || precedesFailedUpdates(v, stack, c)) {
 		return false
@@ -93,14 +94,14 @@ func LackingParts(v *state.View, id string) (lacks []string) {
 }
 
 // findLacks describes the data that newer images have used, and without which a rollback is incomplete.
-func findLacks(v *state.View, op *Operation, target state.Outcome) []string {
+func findLacks(v *state.View, op *volumes.Operation, target state.Outcome) []string {
 	old, _ := v.Releases.Get(target.Release)
-	stack, _ := applied(v, op.Stack)
+	stack, _ := coverage.Applied(v, op.Stack)
 	records := slices.DeleteFunc(state.CopiesOf(v, op.Stack), func(c state.Copy) bool {
-		return c.Kind != state.CopyCheckpoint || !hasImages(v, &old.Value, c.Images)
+		return c.Kind != state.CopyCheckpoint || !HasImages(v, &old.Value, c.Images)
 	})
 	isRestored := func(vol state.Volume) bool {
-		return slices.ContainsFunc(op.Parts, func(p Part) bool { return p.has(vol) })
+		return slices.ContainsFunc(op.Parts, func(p volumes.Part) bool { return p.Has(vol) })
 	}
 	var updated []*manifest.Service
 	var parts []state.Copy
@@ -114,13 +115,13 @@ func findLacks(v *state.View, op *Operation, target state.Outcome) []string {
 	}
 	for _, name := range old.Value.Names() {
 		spec := v.ServiceSpec(old.Value.Services[name])
-		if current := op.Images[name]; current == "" || current == imagesOf(spec) || data.IsPlainProxy(spec) {
+		if current := op.Images[name]; current == "" || current == coverage.ImagesOf(spec) || data.IsPlainProxy(spec) {
 			continue
 		}
 		updated = append(updated, spec)
-		for _, t := range targetsOf(v, op.Stack, spec) {
+		for _, t := range TargetsOf(v, op.Stack, spec) {
 			if !isRestored(t.Volume) {
-				parts = append(parts, unrestoredPart(t, records, hasCheckpoints(v, stack, spec)))
+				parts = append(parts, unrestoredPart(t, records, HasCheckpoints(v, stack, spec)))
 			}
 		}
 	}
@@ -128,9 +129,9 @@ func findLacks(v *state.View, op *Operation, target state.Outcome) []string {
 }
 
 // unrestoredPart says why a rollback leaves a volume as it is. wasDue is set if its service gets checkpoints.
-func unrestoredPart(t CheckpointTarget, records []state.Copy, wasDue bool) state.Copy {
+func unrestoredPart(t Target, records []state.Copy, wasDue bool) state.Copy {
 	part := t.Copy
-	at := slices.IndexFunc(records, func(c state.Copy) bool { return Key(c.Volume) == Key(t.Volume) })
+	at := slices.IndexFunc(records, func(c state.Copy) bool { return volumes.Key(c.Volume) == volumes.Key(t.Volume) })
 	if at >= 0 {
 		part.Skipped = records[at].Skipped
 	}
@@ -139,7 +140,7 @@ func unrestoredPart(t CheckpointTarget, records []state.Copy, wasDue bool) state
 	}
 	part.Skipped = "has no checkpoint of that revision"
 	// A lost part counts like a database. These may never have had one: up to 0.8.0, or while nothing was written.
-	mayBeNew := at < 0 && (hostpath.IsCache(t.Part.HostPaths[t.Volume.Name]) || t.Volume.Kind.IsWorkCopy())
+	mayBeNew := at < 0 && (volumes.IsCachePath(t.Part.HostPaths[t.Volume.Name]) || t.Volume.Kind.IsWorkCopy())
 	part.IsIndirect = part.IsIndirect || wasDue && !mayBeNew
 	return part
 }
@@ -157,11 +158,11 @@ func RestoreWarnings(v *state.View, c *state.Copy) (warnings []string) {
 }
 
 // warningsOf returns the [RestoreWarnings] of all parts of a restore.
-func warningsOf(v *state.View, op *Operation) (warnings []string) {
+func warningsOf(v *state.View, op *volumes.Operation) (warnings []string) {
 	all := state.CopiesOf(v, op.Stack)
 	for _, p := range op.Parts {
 		source := state.Copy{Stack: op.Stack, Service: p.Service} // a snapshot
-		if at := slices.IndexFunc(all, func(c state.Copy) bool { return c.ID == p.Copy && p.has(c.Volume) }); at >= 0 {
+		if at := slices.IndexFunc(all, func(c state.Copy) bool { return c.ID == p.Copy && p.Has(c.Volume) }); at >= 0 {
 			source = all[at]
 		}
 		warnings = append(warnings, RestoreWarnings(v, &source)...)

@@ -1,25 +1,26 @@
-package workflow
+package checkpoint
 
 import (
 	"fmt"
 	"slices"
 	"time"
 
-	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/operate"
 	"github.com/gitopsd/gitopsd/reconcile/release/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/reconcile/volumes/migration"
+	"github.com/gitopsd/gitopsd/reconcile/volumes/refuse"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // This file chooses the deployment to which a rollback with data returns.
 
-// rollbackTarget returns the deployment that a revision, a release or the ID of a checkpoint names. Without a name, it is
+// RollbackTarget returns the deployment that a revision, a release or the ID of a checkpoint names. Without a name, it is
 // the one before the last change to a newer image.
-func rollbackTarget(v *state.View, stack *state.Stack, name string) (state.Outcome, bool) {
+func RollbackTarget(v *state.View, stack *state.Stack, name string) (state.Outcome, bool) {
 	if c := checkpointNamed(v, stack.Name, name); c != nil {
 		return migration.DeployedBefore(v, c)
 	}
@@ -53,12 +54,12 @@ func checkpointNamed(v *state.View, stack, id string) *state.Copy {
 // changesOfData returns the image changes that may have migrated data. One that failed without a copy has not started.
 func changesOfData(v *state.View, stack *state.Stack) []migration.ImageChange {
 	mayMigrate := func(spec *manifest.Service) bool {
-		return spec.Schedule == nil && !data.IsPlainProxy(spec) && len(targetsOf(v, stack.Name, spec)) > 0
+		return spec.Schedule == nil && !data.IsPlainProxy(spec) && len(TargetsOf(v, stack.Name, spec)) > 0
 	}
-	all, snapshots := checkpointsOf(v, stack.Name), sorted(v, points, stack.Name+"/")
+	all, snapshots := checkpointsOf(v, stack.Name), volumes.SortedOperations(v, volumes.RollbackPoints, stack.Name+"/")
 	return slices.DeleteFunc(migration.ImageChanges(v, stack, mayMigrate), func(change migration.ImageChange) bool {
 		isOwnCopy := func(c state.Copy) bool { return c.Created.Equal(change.To.Started) }
-		isOwnSnapshot := func(e state.Entry[Operation]) bool { return e.Value.Gate.Started.Equal(change.To.Started) }
+		isOwnSnapshot := func(e state.Entry[volumes.Operation]) bool { return e.Value.Gate.Started.Equal(change.To.Started) }
 		hasWorked := change.To.WorkingRelease() == change.To.Release
 		return !hasWorked && !slices.ContainsFunc(all, isOwnCopy) && !slices.ContainsFunc(snapshots, isOwnSnapshot)
 	})
@@ -100,7 +101,7 @@ func checkUnambiguous(v *state.View, stack *state.Stack, name string, chosen []s
 		}
 		isUnrecorded := newer.Kind == state.CopyCheckpoint && newer.Release == "" && hasSameImages(c.Images, first.Images)
 		if isCandidate && (isOfRevert || isUnrecorded) {
-			return api.Conflictf("two checkpoints could be right; choose one, whose later writes are set aside:%s%s",
+			return refuse.Conflictf("two checkpoints could be right; choose one, whose later writes are set aside:%s%s",
 				describeChoice(v, &first), describeChoice(v, &c))
 		}
 	}

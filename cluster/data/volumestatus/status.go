@@ -1,4 +1,5 @@
-package workflow
+// Package volumestatus describes backups and volume operations to users: as API values, notices and metrics.
+package volumestatus
 
 import (
 	"cmp"
@@ -8,28 +9,30 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile/backup/workflow"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/volumes"
+	"github.com/gitopsd/gitopsd/reconcile/volumes/coverage"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// Status returns what users see of an operation. It omits the policy, whose commands may hold secrets.
-func (op *Operation) Status(v *state.View) api.VolumeOperation {
+// OfOperation returns what users see of an operation. It omits the policy, whose commands may hold secrets.
+func OfOperation(v *state.View, op *volumes.Operation) api.VolumeOperation {
 	st := api.VolumeOperation{
 		ID: op.ID, Kind: string(op.Kind), Trigger: op.Trigger, Stack: op.Stack, Summary: op.Summary(v),
-		Phase: string(op.Phase), Finished: op.isFinished(v),
+		Phase: string(op.Phase), Finished: op.IsFinished(v),
 		Started: op.Started, Downtime: manifest.Duration(op.Downtime), OldData: op.OldData,
 	}
 	if op.Extract != "" {
-		st.Kind = string(Restore)
+		st.Kind = string(volumes.Restore)
 	}
-	st.Warning, st.Error = op.currentProblems(v)
-	st.HostFiles = op.hostFiles()
-	awaitsNode := op.Kind == Restore && op.Phase == Cleaning // it lists the copy when it is back
-	st.SetAside = op.OldData && len(op.Lost) == 0 && (awaitsNode || slices.ContainsFunc(state.CopiesOf(v, op.Stack), op.hasSetAside))
-	if op.Phase != Queued && !op.IsDecided() {
+	st.Warning, st.Error = currentProblems(v, op)
+	st.HostFiles = op.HostFiles()
+	awaitsNode := op.Kind == volumes.Restore && op.Phase == volumes.Cleaning // it lists the copy when it is back
+	st.SetAside = op.OldData && len(op.Lost) == 0 && (awaitsNode || slices.ContainsFunc(state.CopiesOf(v, op.Stack), op.HasSetAside))
+	if op.Phase != volumes.Queued && !op.IsDecided() {
 		st.Nodes = op.Nodes()
 	}
 	for _, node := range op.Workers() {
@@ -37,12 +40,12 @@ func (op *Operation) Status(v *state.View) api.VolumeOperation {
 		st.Bytes, st.Total, st.Warning = st.Bytes+r.Bytes, st.Total+r.Total, cmp.Or(st.Warning, r.Error)
 		st.Waiting = cmp.Or(st.Waiting, r.Waiting)
 	}
-	if op.Phase == Queued {
-		all := All(v)
-		position := slices.IndexFunc(all, func(e state.Entry[Operation]) bool { return e.Value.ID == op.ID })
-		if other := op.blocker(v, all, position); other != nil {
+	if op.Phase == volumes.Queued {
+		all := volumes.AllOperations(v)
+		position := slices.IndexFunc(all, func(e state.Entry[volumes.Operation]) bool { return e.Value.ID == op.ID })
+		if other := workflow.FindBlocker(v, op, all, position); other != nil {
 			st.Waiting = fmt.Sprintf("waiting for %s %s, which is %s", other.Kind, other.ID, other.Phase)
-		} else if c := op.conflict(v); c != nil {
+		} else if c := op.FindConflict(v); c != nil {
 			st.Waiting = fmt.Sprintf("waiting for %s %s", c.Action, c.ID)
 		}
 	}
@@ -61,15 +64,15 @@ func (op *Operation) Status(v *state.View) api.VolumeOperation {
 
 // currentProblems returns the warning and the error of an operation. A service that was not ready at its end counts only
 // until it is, and fails a restore if it is a job that had to run again.
-func (op *Operation) currentProblems(v *state.View) (warning, failure string) {
-	key, wasUnready := strings.CutSuffix(op.Warning, unreadyEnding)
+func currentProblems(v *state.View, op *volumes.Operation) (warning, failure string) {
+	key, wasUnready := strings.CutSuffix(op.Warning, workflow.UnreadyEnding)
 	if !wasUnready {
 		return op.Warning, op.Error
 	}
-	starting, failed := unreadyServices(v, op)
+	starting, failed := workflow.UnreadyServices(v, op)
 	svc, _ := v.Services.Get(key)
 	switch hasFailed := slices.Contains(failed, key); {
-	case hasFailed && svc.Value.IsUndone && op.Kind == Restore && op.Error == "":
+	case hasFailed && svc.Value.IsUndone && op.Kind == volumes.Restore && op.Error == "":
 		return "", "the job " + key + " fails on the restored data, so what awaits it stays stopped; see `gitopsctl job logs " + key + "`"
 	case hasFailed || slices.Contains(starting, key):
 		return op.Warning, op.Error
@@ -79,15 +82,15 @@ func (op *Operation) currentProblems(v *state.View) (warning, failure string) {
 
 // Backups returns the backup status of a stack.
 func Backups(v *state.View, now plan.Now, stack string) (all []api.VolumeBackup) {
-	for _, p := range PartsOf(v, stack) {
-		e, _ := histories.Get(v, state.ServiceKey(stack, p.Service))
+	for _, p := range coverage.PartsOf(v, stack) {
+		e, _ := volumes.BackupHistories.Get(v, state.ServiceKey(stack, p.Service))
 		rejected := volumes.RejectedNodes(v, p.Volumes)
-		result := e.Value.currentResult(p, rejected)
-		isMissing := isAbsent(v, p.Policy.Repository, result.Snapshot)
+		result := e.Value.CurrentResult(p, rejected)
+		isMissing := workflow.IsAbsent(v, p.Policy.Repository, result.Snapshot)
 		if isMissing {
 			result = api.BackupResult{Error: result.Error}
 		}
-		next := e.Value.next(now, e.Value.Tick)
+		next := e.Value.Next(now, e.Value.Tick)
 		if v.IsEjected(stack) {
 			next = time.Time{}
 		}
@@ -95,9 +98,9 @@ func Backups(v *state.View, now plan.Now, stack string) (all []api.VolumeBackup)
 			Stack: stack, Service: p.Service, Replica: p.Replica, Volumes: p.Volumes,
 			Repository: p.Policy.Repository, Consistency: p.Policy.Consistency,
 			Next: next, BackupResult: result,
-			InPlace: p.InPlace, NodeLost: !IsReachable(v, p.Node), RejectedNodes: rejected, SnapshotMissing: isMissing,
-			Incomplete: e.Value.incompleteness(p, result), Default: p.Policy.Default, TooLarge: p.tooLarge,
-			Damage: DamageOf(v, stack, p),
+			InPlace: p.InPlace, NodeLost: !volumes.IsReachable(v, p.Node), RejectedNodes: rejected, SnapshotMissing: isMissing,
+			Incomplete: explainIncomplete(e.Value, p, result), Default: p.Policy.Default, TooLarge: p.TooLarge,
+			Damage: workflow.DamageOf(v, stack, p),
 		})
 	}
 	return all
@@ -105,25 +108,25 @@ func Backups(v *state.View, now plan.Now, stack string) (all []api.VolumeBackup)
 
 // Metrics reports the result of each service's last backup.
 func Metrics(v *state.View, emit api.Emit) {
-	c := &coverage{v: v}
-	for key, e := range histories.All(v) {
+	c := coverage.New(v)
+	for key, e := range volumes.BackupHistories.All(v) {
 		stack, service, _ := strings.Cut(key, "/")
 		results := e.Value.Results
 		if len(results) == 0 {
 			results = map[string]api.BackupResult{"": {}}
 		}
-		m := memberOf(v, stack, service)
-		if c.hasNothingToSave(m) {
+		m := coverage.MemberOf(v, stack, service)
+		if c.HasNothingToSave(m) {
 			continue
 		}
-		damaged := c.damagedParts(m)
+		damaged := damagedParts(c, m)
 		for replica, r := range results {
-			isDamaged := slices.ContainsFunc(damaged, func(p Part) bool { return p.Replica == replica })
+			isDamaged := slices.ContainsFunc(damaged, func(p volumes.Part) bool { return p.Replica == replica })
 			isFailing := 0.0
 			if isDamaged || r.VerifyError != "" {
 				isFailing = 1
 			}
-			if policy := m.spec.Backup; policy != nil && isAbsent(v, policy.Repository, r.Snapshot) {
+			if policy := m.Spec.Backup; policy != nil && workflow.IsAbsent(v, policy.Repository, r.Snapshot) {
 				r = api.BackupResult{Error: r.Error}
 			}
 			emit(api.MetricBackupSuccess, float64(max(0, r.LastSuccess.Unix())), stack, service, replica)
@@ -140,40 +143,40 @@ func Metrics(v *state.View, emit api.Emit) {
 // Notices lists the backups that failed, are overdue, have no repository or may not restore, and the
 // rollbacks that left the newer data.
 func Notices(v *state.View, now plan.Now) (notices []api.Notice) {
-	c := &coverage{v: v}
-	for key, e := range histories.All(v) {
+	c := coverage.New(v)
+	for key, e := range volumes.BackupHistories.All(v) {
 		stack, service, _ := strings.Cut(key, "/")
-		m := memberOf(v, stack, service)
-		policy := m.spec.Backup
+		m := coverage.MemberOf(v, stack, service)
+		policy := m.Spec.Backup
 		if policy == nil {
 			continue
 		}
-		notices = append(notices, slices.Concat(c.leftOutNotices(m), c.passedByNotices(m))...)
-		if c.hasNothingToSave(m) {
+		notices = append(notices, slices.Concat(leftOutNotices(c, m), passedByNotices(c, m))...)
+		if c.HasNothingToSave(m) {
 			continue
 		}
-		why, unreachable := e.Value.problem(key, now), ""
+		why, unreachable := backupProblem(e.Value, key, now), ""
 		for _, replica := range state.Keys(e.Value.Results) {
 			if e.Value.Results[replica].IsUnreachable {
-				unreachable = c.repositoryOf(m, replica)
+				unreachable = repositoryOf(c, m, replica)
 			}
 		}
-		if err := CheckRepository(v, policy.Repository, stack); err != nil {
+		if err := workflow.CheckRepository(v, policy.Repository, stack); err != nil {
 			why = state.Reason{ID: catalog.BackupFailed, Message: key + " cannot be backed up: " + err.Error()}
 			unreachable = ""
 		}
 		if why.ID != "" {
 			notices = append(notices, api.Notice{Stack: stack, Service: service, Reason: why, Repository: unreachable})
 		}
-		notices = append(notices, c.damageNotices(m)...)
-		notices = append(notices, e.Value.absentNotice(c, m)...)
-		notices = append(notices, c.exposureNotices(m)...)
-		notices = append(notices, c.contentNotices(m, now.Wall)...)
-		notices = append(notices, e.Value.doubts(stack, service)...)
-		notices = append(notices, e.Value.incompleteNotices(c, m)...)
+		notices = append(notices, damageNotices(c, m)...)
+		notices = append(notices, absentNotice(e.Value, c, m)...)
+		notices = append(notices, exposureNotices(c, m)...)
+		notices = append(notices, contentNotices(c, m, now.Wall)...)
+		notices = append(notices, doubtNotices(e.Value, stack, service)...)
+		notices = append(notices, incompleteNotices(e.Value, c, m)...)
 	}
-	for stack, e := range failedRollbacks.All(v) {
-		if e.Value.IsRolledBack(v) {
+	for stack, e := range volumes.FailedRollbacks.All(v) {
+		if workflow.IsRolledBack(v, &e.Value) {
 			message := fmt.Sprintf("the data of %s was not rolled back: %s", stack, e.Value.Error)
 			notices = append(notices, api.Notice{
 				Stack: stack, Reason: state.Reason{ID: catalog.VolumeRollbackFailed, Message: message}, Severity: api.SeverityError,
@@ -186,47 +189,47 @@ func Notices(v *state.View, now plan.Now) (notices []api.Notice) {
 			notices = append(notices, api.Notice{Reason: *e.Value.Stuck})
 		}
 	}
-	return slices.Concat(blockedUpdates(v), notices, strandedNotices(v), stuckNotices(v, now), retiredNotices(v),
-		failedRestores(v, now), lapseNotices(v, now), c.waitingNotices())
+	return slices.Concat(BlockedUpdates(v), notices, strandedNotices(v), StuckNotices(v, now), retiredNotices(v),
+		failedRestores(v, now), lapseNotices(v, now), waitingNotices(c))
 }
 
-// blockedUpdates reports the updates that wait for a snapshot of data on a lost node.
-func blockedUpdates(v *state.View) (notices []api.Notice) {
+// BlockedUpdates reports the updates that wait for a snapshot of data on a lost node.
+func BlockedUpdates(v *state.View) (notices []api.Notice) {
 	for name, stack := range v.Stacks.All() {
 		if _, isAwaited := volumes.AwaitedGate(v, stack.Value); !isAwaited {
 			continue
 		}
-		for _, part := range PartsOf(v, name) {
-			if !part.Policy.BeforeUpdate || len(part.Volumes) == 0 || IsReachable(v, part.Node) {
+		for _, part := range coverage.PartsOf(v, name) {
+			if !part.Policy.BeforeUpdate || len(part.Volumes) == 0 || volumes.IsReachable(v, part.Node) {
 				continue
 			}
-			node := nodeName(v, part.Node)
+			node := volumes.NodeName(v, part.Node)
 			vol := part.Volumes[0]
 			message := fmt.Sprintf("the update waits for a snapshot of %s, whose node %s is unreachable", vol.Name, node)
 			notices = append(notices, api.Notice{
 				Stack: name, Service: part.Service, Reason: state.Reason{ID: catalog.BackupFailed, Message: message},
 				Action: fmt.Sprintf("bring %s back; if it is lost, run `gitopsctl volume restore %s --node-lost`, "+
-					"or give the data up with `gitopsctl volume forget %s --force`", node, name, manifest.ShellWord(Key(vol))),
+					"or give the data up with `gitopsctl volume forget %s --force`", node, name, manifest.ShellWord(volumes.Key(vol))),
 			})
 		}
 	}
 	return notices
 }
 
-// failedRestoreTime is how long a failed restore stays a notice, unless another one follows.
-const failedRestoreTime = time.Hour
+// FailedRestoreTime is how long a failed restore stays a notice, unless another one follows.
+const FailedRestoreTime = time.Hour
 
 // failedRestores tells those who did not wait for a restore that the healthy stack does not have the snapshot's data.
 func failedRestores(v *state.View, now plan.Now) (notices []api.Notice) {
 	seen := map[string]bool{}
-	for _, e := range slices.Backward(All(v)) {
+	for _, e := range slices.Backward(volumes.AllOperations(v)) {
 		op := &e.Value
-		if op.Kind != Restore || op.Undoes != "" || seen[op.Stack] {
+		if op.Kind != volumes.Restore || op.Undoes != "" || seen[op.Stack] {
 			continue
 		}
 		seen[op.Stack] = true
-		isRecent := now.Log.Sub(op.Since) < failedRestoreTime && v.Stacks.Ref(op.Stack) != nil
-		if op.Phase == Done && op.Error != "" && op.Rollback == nil && isRecent {
+		isRecent := now.Log.Sub(op.Since) < FailedRestoreTime && v.Stacks.Ref(op.Stack) != nil
+		if op.Phase == volumes.Done && op.Error != "" && op.Rollback == nil && isRecent {
 			why := state.Reason{ID: api.ReasonRestoreFailed, Message: "the " + op.Summary(v) + " failed: " + op.Error}
 			notices = append(notices, api.Notice{Stack: op.Stack, Reason: why, Action: "fix the cause, then restore again"})
 		}
@@ -234,8 +237,8 @@ func failedRestores(v *state.View, now plan.Now) (notices []api.Notice) {
 	return notices
 }
 
-// doubts describes what is wrong with backups that succeeded.
-func (h history) doubts(stack, service string) (all []api.Notice) {
+// doubtNotices describes what is wrong with backups that succeeded.
+func doubtNotices(h volumes.BackupHistory, stack, service string) (all []api.Notice) {
 	key := state.ServiceKey(stack, service)
 	for _, replica := range state.Keys(h.Results) {
 		add := func(id, format, cause, action string) {
@@ -253,8 +256,8 @@ func (h history) doubts(stack, service string) (all []api.Notice) {
 	return all
 }
 
-// problem describes a failed backup, or two ticks without a successful one.
-func (h history) problem(key string, now plan.Now) state.Reason {
+// backupProblem describes a failed backup, or two ticks without a successful one.
+func backupProblem(h volumes.BackupHistory, key string, now plan.Now) state.Reason {
 	times := []time.Time{h.Since}
 	for _, replica := range state.Keys(h.Results) {
 		r := h.Results[replica]
@@ -267,7 +270,7 @@ func (h history) problem(key string, now plan.Now) state.Reason {
 		times = append(times, r.LastSuccess)
 	}
 	last := slices.MaxFunc(times, time.Time.Compare)
-	if due := h.next(now, h.next(now, last)); !due.IsZero() && now.Wall.After(due) {
+	if due := h.Next(now, h.Next(now, last)); !due.IsZero() && now.Wall.After(due) {
 		return state.Reason{
 			ID:      catalog.BackupOverdue,
 			Message: fmt.Sprintf("%s has not been backed up since %s", key, last.UTC().Format(time.RFC3339)),

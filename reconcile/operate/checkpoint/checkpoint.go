@@ -1,16 +1,17 @@
-package workflow
+// Package checkpoint decides which data is copied before a new image starts, and what `rollback --with-data` restores.
+// A status takes its advice from the same plan.
+package checkpoint
 
 import (
 	"cmp"
 	"slices"
 	"strings"
 
-	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/disk/hostpath"
 	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/service/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/volumes"
+	"github.com/gitopsd/gitopsd/reconcile/volumes/coverage"
 	"github.com/gitopsd/gitopsd/reconcile/volumes/migration"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -23,48 +24,48 @@ const keptCheckpoints = 2
 // skippedShared is why a database is left alone when one of its clients is updated.
 const skippedShared = "holds a database that another stack uses"
 
-// CheckpointTarget is one volume that a new image may migrate.
-type CheckpointTarget struct {
+// Target is one volume that a new image may migrate.
+type Target struct {
 	state.Copy
-	Request api.CheckpointRequest
+	Request volumes.CheckpointRequest
 	// Part locates the volume.
-	Part Part
+	Part volumes.Part
 	// Writers has the keys of the stack's services that write to it. They pause during the last pass.
 	Writers []string
 	// IsShared is set if another service can write to it.
 	IsShared bool
 
-	sharers []string // the keys of those services
+	Sharers []string // the keys of those services
 }
 
-// CheckpointFor returns the request for a task that has not started, or false if it brings no new image.
-func CheckpointFor(v *state.View, t state.Task, digests map[string]string) (api.CheckpointRequest, bool) {
-	request := api.CheckpointRequest{Task: t.ID}
-	stack, rel := applied(v, t.Stack)
+// RequestFor returns the request for a task that has not started, or false if it brings no new image.
+func RequestFor(v *state.View, t state.Task, digests map[string]string) (volumes.CheckpointRequest, bool) {
+	request := volumes.CheckpointRequest{Task: t.ID}
+	stack, rel := coverage.Applied(v, t.Stack)
 	svc, _ := v.Services.Get(t.Key())
 	spec, stable := v.ServiceSpec(t.Spec), v.ServiceSpec(svc.Value.Stable)
 	isUpdate := svc.Value.Step != state.StepDone && svc.Value.Bad == "" && t.Spec == svc.Value.Target
-	if !isUpdate || !hasCheckpoints(v, stack, spec) || converge.IsOneOff(&t) {
+	if !isUpdate || !HasCheckpoints(v, stack, spec) || converge.IsOneOff(&t) {
 		return request, false
 	}
-	for _, target := range targetsOf(v, t.Stack, spec) {
+	for _, target := range TargetsOf(v, t.Stack, spec) {
 		request.IsInterim = request.IsInterim || migration.IsUnproven(v, stack, state.Keys(lastImages(v, t.Stack, target.Writers)))
 	}
 	if spec.Job() { // whatever its own image, it may migrate for another service
-		before := stableRelease(v, stack)
-		request.Previous = imagesOf(v.ServiceSpec(before.Services[t.Service]))
-		return request, !stack.IsRollback() && !hasImages(v, rel, releaseImages(v, before))
+		before := StableRelease(v, stack)
+		request.Previous = coverage.ImagesOf(v.ServiceSpec(before.Services[t.Service]))
+		return request, !stack.IsRollback() && !HasImages(v, rel, releaseImages(v, before))
 	}
 
 	previous := predecessorOf(v, t)
 	if previous == nil { // it was stopped; after a failure or a rollback, the data may not be the stable version's
-		request.Previous = imagesOf(stable)
+		request.Previous = coverage.ImagesOf(stable)
 		isKnown := request.Previous != "" && !svc.Value.Migrated && !stack.IsRollback()
-		return request, isKnown && request.Previous != imagesOf(spec)
+		return request, isKnown && request.Previous != coverage.ImagesOf(spec)
 	}
-	request.Previous = imagesOf(v.ServiceSpec(previous.Spec))
-	request.IsInterim = request.IsInterim || request.Previous != imagesOf(stable) || hasNeverWorked(v, &svc.Value)
-	if request.Previous != imagesOf(spec) {
+	request.Previous = coverage.ImagesOf(v.ServiceSpec(previous.Spec))
+	request.IsInterim = request.IsInterim || request.Previous != coverage.ImagesOf(stable) || hasNeverWorked(v, &svc.Value)
+	if request.Previous != coverage.ImagesOf(spec) {
 		return request, true
 	}
 	report, _ := v.Reports.Get(previous.ID)
@@ -80,16 +81,19 @@ func CheckpointFor(v *state.View, t state.Task, digests map[string]string) (api.
 // hasNeverWorked reports whether the stable images of a service have crashed ever since they replaced others.
 func hasNeverWorked(v *state.View, svc *state.Service) bool {
 	worked := v.FindSpec(svc.Probation.Worked)
-	return svc.Probation.Crashed == svc.Stable && worked != nil && imagesOf(worked) != imagesOf(v.ServiceSpec(svc.Stable))
+	return svc.Probation.Crashed == svc.Stable && worked != nil &&
+		coverage.ImagesOf(worked) != coverage.ImagesOf(v.ServiceSpec(svc.Stable))
 }
 
-func hasCheckpoints(v *state.View, stack *state.Stack, spec *manifest.Service) bool {
+// HasCheckpoints reports whether the data of a service is copied before its image changes.
+func HasCheckpoints(v *state.View, stack *state.Stack, spec *manifest.Service) bool {
 	_, isPreview := state.ParentSource(stack.Source)
 	return v.Format >= state.CopiesFormat && !isPreview && !spec.SkipsCheckpoints && spec.Schedule == nil &&
 		!data.IsPlainProxy(spec)
 }
 
-func stableRelease(v *state.View, stack *state.Stack) *state.Release {
+// StableRelease returns the last release of a stack that has worked, which is empty if there is none.
+func StableRelease(v *state.View, stack *state.Stack) *state.Release {
 	rel, _ := v.Releases.Get(cmp.Or(stack.Stable, &state.Applied{}).Release)
 	return &rel.Value
 }
@@ -107,31 +111,31 @@ func predecessorOf(v *state.View, t state.Task) (last *state.Task) {
 
 func releaseImages(v *state.View, rel *state.Release) map[string]string {
 	images := map[string]string{}
-	for name, hash := range rel.Services {
-		images[name] = imagesOf(v.ServiceSpec(hash))
+	for _, name := range rel.Names() {
+		images[name] = coverage.ImagesOf(v.ServiceSpec(rel.Services[name]))
 	}
 	return images
 }
 
-// hasImages reports whether those of the services that a release has use the given images.
-func hasImages(v *state.View, rel *state.Release, images map[string]string) bool {
-	for name, want := range images {
-		if hash := rel.Services[name]; hash != "" && imagesOf(v.ServiceSpec(hash)) != want {
+// HasImages reports whether those of the services that a release has use the given images.
+func HasImages(v *state.View, rel *state.Release, images map[string]string) bool {
+	for _, name := range state.Keys(images) {
+		if hash := rel.Services[name]; hash != "" && coverage.ImagesOf(v.ServiceSpec(hash)) != images[name] {
 			return false
 		}
 	}
 	return true
 }
 
-// CheckpointTargets returns what to copy before a task starts: its own data, and its stack's databases on any node.
-func CheckpointTargets(v *state.View, request api.CheckpointRequest) (targets []CheckpointTarget) {
+// Targets returns what to copy before a task starts: its own data, and its stack's databases on any node.
+func Targets(v *state.View, request volumes.CheckpointRequest) (targets []Target) {
 	e, _ := v.Tasks.Get(request.Task)
 	t := e.Value
-	stack, _ := applied(v, t.Stack)
+	stack, _ := coverage.Applied(v, t.Stack)
 	spec := v.ServiceSpec(t.Spec)
 	isInterim := request.IsInterim || migration.IsOlderImage(v, t.Stack, spec, request.Previous)
-	isUpdatedDatabase := func(key string) bool { return isSharedDatabase(v, key) && isBeingUpdated(v, key) }
-	for _, target := range targetsOf(v, t.Stack, spec) {
+	isUpdatedDatabase := func(key string) bool { return IsSharedDatabase(v, key) && isBeingUpdated(v, key) }
+	for _, target := range TargetsOf(v, t.Stack, spec) {
 		isOwn := target.Volume.Node == t.Node && volumes.MountsVolume(t, spec, target.Volume)
 		takesItsOwn := target.Skipped == skippedShared && slices.ContainsFunc(target.Writers, isUpdatedDatabase)
 		if !isOwn && !target.IsIndirect || takesItsOwn && target.IsIndirect {
@@ -154,14 +158,15 @@ func CheckpointTargets(v *state.View, request api.CheckpointRequest) (targets []
 	return targets
 }
 
-func isSharedDatabase(v *state.View, key string) bool {
+// IsSharedDatabase reports whether a service is a database with clients in other stacks.
+func IsSharedDatabase(v *state.View, key string) bool {
 	return len(migration.ForeignClients(v, key)) > 0
 }
 
 // isBeingUpdated reports whether a service has yet to finish its rollout to the applied release.
 func isBeingUpdated(v *state.View, key string) bool {
 	stack, name, _ := strings.Cut(key, "/")
-	_, rel := applied(v, stack)
+	_, rel := coverage.Applied(v, stack)
 	svc, _ := v.Services.Get(key)
 	return svc.Value.Step != state.StepDone || svc.Value.Target != rel.Services[name] && svc.Value.Bad != rel.Services[name]
 }
@@ -171,41 +176,41 @@ func isBeingUpdated(v *state.View, key string) bool {
 func lastImages(v *state.View, name string, writers []string) map[string]string {
 	images := map[string]string{}
 	isWriter := func(key string) bool { return slices.Contains(writers, key) }
-	for _, m := range membersOf(v, name) {
-		svc, _ := v.Services.Get(m.key())
+	for _, m := range coverage.MembersOf(v, name) {
+		svc, _ := v.Services.Get(m.Key())
 		hash := svc.Value.Stable
-		if m.spec.Job() {
-			hash = stableRelease(v, m.stack).Services[m.spec.Name]
+		if m.Spec.Job() {
+			hash = StableRelease(v, m.Stack).Services[m.Spec.Name]
 		}
 		isOfDeployment := func(t state.Task) bool {
-			return t.Spec == svc.Value.Target && !t.Made.Before(m.stack.Outcome.Started) && migration.HasStarted(v, t)
+			return t.Spec == svc.Value.Target && !t.Made.Before(m.Stack.Outcome.Started) && migration.HasStarted(v, t)
 		}
-		if hash != "" && slices.ContainsFunc(TasksOf(v, []string{m.key()}), isOfDeployment) {
+		if hash != "" && slices.ContainsFunc(coverage.TasksOf(v, []string{m.Key()}), isOfDeployment) {
 			hash = svc.Value.Target
 		}
-		if hash != "" && (isWriter(m.key()) || slices.ContainsFunc(migration.DatabasesOf(v, name, m.spec), isWriter)) {
-			images[m.spec.Name] = imagesOf(v.ServiceSpec(hash))
+		if hash != "" && (isWriter(m.Key()) || slices.ContainsFunc(migration.DatabasesOf(v, name, m.Spec), isWriter)) {
+			images[m.Spec.Name] = coverage.ImagesOf(v.ServiceSpec(hash))
 		}
 	}
 	return images
 }
 
-// targetsOf returns the volumes on all nodes that a service writes, itself or through a database of its stack.
-func targetsOf(v *state.View, name string, spec *manifest.Service) (targets []CheckpointTarget) {
-	stack, rel := applied(v, name)
-	members := []member{{stack: stack, rel: rel, spec: spec}}
+// TargetsOf returns the volumes on all nodes that a service writes, itself or through a database of its stack.
+func TargetsOf(v *state.View, name string, spec *manifest.Service) (targets []Target) {
+	stack, rel := coverage.Applied(v, name)
+	members := []coverage.Member{{Stack: stack, Release: rel, Spec: spec}}
 	databases := migration.DatabasesOf(v, name, spec)
-	for _, m := range membersOf(v, name) {
-		if slices.Contains(databases, m.key()) {
+	for _, m := range coverage.MembersOf(v, name) {
+		if slices.Contains(databases, m.Key()) {
 			members = append(members, m)
 		}
 	}
-	c := &coverage{v: v}
-	mustKeepRunning := func(key string) bool { return key != members[0].key() && isSharedDatabase(v, key) }
+	c := coverage.New(v)
+	mustKeepRunning := func(key string) bool { return key != members[0].Key() && IsSharedDatabase(v, key) }
 	for i, m := range members {
-		var written Group
+		var written volumes.Group
 		for _, e := range v.Volumes.All() {
-			if c.mayMigrate(m, e.Value) {
+			if c.MayMigrate(m, e.Value) {
 				written = append(written, e.Value)
 			}
 		}
@@ -213,9 +218,9 @@ func targetsOf(v *state.View, name string, spec *manifest.Service) (targets []Ch
 			isOuter := func(o state.Volume) bool {
 				return o.Node == vol.Node && volumes.ContainsVolume(o, vol) && !volumes.ContainsVolume(vol, o)
 			}
-			isListed := func(t CheckpointTarget) bool { return Key(t.Volume) == Key(vol) }
+			isListed := func(t Target) bool { return volumes.Key(t.Volume) == volumes.Key(vol) }
 			if !slices.ContainsFunc(written, isOuter) && !slices.ContainsFunc(targets, isListed) {
-				target := c.targetOf(m, vol)
+				target := targetOf(c, m, vol)
 				target.IsIndirect = i > 0
 				if target.Skipped == "" && slices.ContainsFunc(target.Writers, mustKeepRunning) {
 					target.Skipped = skippedShared
@@ -227,37 +232,26 @@ func targetsOf(v *state.View, name string, spec *manifest.Service) (targets []Ch
 	return targets
 }
 
-// mayMigrate reports whether a service writes to a volume that is more than logs.
-func (c *coverage) mayMigrate(m member, vol state.Volume) bool {
-	isOfImage := vol.Kind == manifest.MountAnonymous && vol.Stack == m.stack.Name && vol.Service == m.spec.Name
-	if !isOfImage && !m.writes(vol) || vol.Removing != nil || vol.Unwritten {
-		return false
-	}
-	host := HostPathOf(c.v, vol)
-	isDisposable := manifest.IsWithin(host, "/var/log") || host == "/var/cache"
-	return !isDisposable && c.usesCopy(m, vol)
-}
-
-func (c *coverage) targetOf(m member, vol state.Volume) CheckpointTarget {
-	t := CheckpointTarget{Copy: state.Copy{
-		Kind: state.CopyCheckpoint, Source: m.stack.Source, Stack: m.stack.Name, Service: m.spec.Name, Volume: vol,
+func targetOf(c *coverage.Index, m coverage.Member, vol state.Volume) Target {
+	t := Target{Copy: state.Copy{
+		Kind: state.CopyCheckpoint, Source: m.Stack.Source, Stack: m.Stack.Name, Service: m.Spec.Name, Volume: vol,
 	}}
-	t.Part = CopyPart(c.v, &t.Copy)
+	t.Part = CopyPart(c.View, &t.Copy)
 	host := t.Part.HostPaths[vol.Name]
-	hasForeignWriter := slices.ContainsFunc(c.writersOf(vol), func(w member) bool { return w.stack.Name != m.stack.Name })
-	for _, key := range (&Operation{Kind: Restore}).usersIn(c.v, t.Part, vol) {
-		svc, _ := c.v.Services.Get(key)
+	hasForeignWriter := slices.ContainsFunc(c.WritersOf(vol), func(w coverage.Member) bool { return w.Stack.Name != m.Stack.Name })
+	for _, key := range coverage.UsersIn(c.View, &volumes.Operation{Kind: volumes.Restore}, t.Part, vol) {
+		svc, _ := c.View.Services.Get(key)
 		name, _, _ := strings.Cut(key, "/")
-		stack, rel := applied(c.v, name)
+		stack, rel := coverage.Applied(c.View, name)
 		mayWrite := func(hash string) bool {
-			return member{stack: stack, rel: rel, spec: c.v.ServiceSpec(hash)}.mayWrite(c.v, vol, host)
+			return coverage.Member{Stack: stack, Release: rel, Spec: c.View.ServiceSpec(hash)}.MayWrite(c.View, vol, host)
 		}
-		if key != m.key() && !mayWrite(svc.Value.Target) && !mayWrite(svc.Value.Stable) {
+		if key != m.Key() && !mayWrite(svc.Value.Target) && !mayWrite(svc.Value.Stable) {
 			continue
 		}
-		if key != m.key() {
+		if key != m.Key() {
 			t.IsShared = true
-			t.sharers = append(t.sharers, key)
+			t.Sharers = append(t.Sharers, key)
 		}
 		if name == t.Stack {
 			t.Writers = append(t.Writers, key)
@@ -266,51 +260,37 @@ func (c *coverage) targetOf(m member, vol state.Volume) CheckpointTarget {
 	switch {
 	case strings.HasPrefix(host, "/tmp/"):
 		t.Skipped = "is in /tmp"
-	case host != "" && hostpath.IsUnsaved(host):
+	case host != "" && volumes.IsUnsavedPath(host):
 		t.Skipped = state.SkippedSystemPath
-	case host == "" && !volumes.IsPortable(&m.rel.Stack, vol):
+	case host == "" && !volumes.IsPortable(&m.Release.Stack, vol):
 		t.Skipped = "is provided by a volume driver"
 	case hasForeignWriter:
 		t.Skipped = "is also written by another stack"
-	case m.spec.SkipsCheckpoints:
+	case m.Spec.SkipsCheckpoints:
 		t.Skipped = "has checkpoint: false"
 	}
 	return t
 }
 
-// mayWrite reports whether a service that mounts a volume, or a path in or around it, may do more than read.
-func (m member) mayWrite(v *state.View, vol state.Volume, host string) bool {
-	host = realPath(v, vol.Node, host)
-	for container, mount := range mountsOf(m.spec) {
-		own := state.Volume{Kind: mount.VolumeKind(), Name: data.VolumeName(m.stack.Name, container, vol.Slot, mount)}
-		path := realPath(v, vol.Node, m.rel.Stack.HostPathOf(mount.Kind, mount.Source))
-		isOnPath := host != "" && path != "" && (manifest.IsWithin(path, host) || manifest.IsWithin(host, path))
-		if !mount.ReadOnly && (isOnPath || volumes.ContainsVolume(own, vol) || volumes.ContainsVolume(vol, own)) {
-			return true
-		}
-	}
-	return vol.Kind == manifest.MountAnonymous // volumes_from has no mount of its own
-}
-
 // CopyPart returns the part that reads or restores the volume of a copy. It leaves out the data in a host path that has
 // a record of its own.
-func CopyPart(v *state.View, c *state.Copy) Part {
-	stack, rel := applied(v, c.Stack)
+func CopyPart(v *state.View, c *state.Copy) volumes.Part {
+	stack, rel := coverage.Applied(v, c.Stack)
 	vol := c.Volume
-	part := Part{Node: vol.Node, Slot: vol.Slot, Volumes: []state.Volume{vol}, Copy: c.ID}
+	part := volumes.Part{Node: vol.Node, Slot: vol.Slot, Volumes: []state.Volume{vol}, Copy: c.ID}
 	part.BackupOrigin = state.BackupOrigin{Source: stack.Source, Service: c.Service, DataRoot: rel.Stack.DataRoot}
 	part.Snapshot.Time = c.Taken
-	if host := HostPathOf(v, vol); host != "" {
+	if host := coverage.HostPathOf(v, vol); host != "" {
 		part.HostPaths = map[string]string{vol.Name: host}
-		part.leaveOut(vol, (&coverage{v: v}).innerData(vol.Node, host))
+		part.LeaveOut(vol, coverage.New(v).InnerData(vol.Node, host))
 	}
 	return part
 }
 
 // SharedStorageOf returns a container path at which a service writes to a file server, or "".
 func SharedStorageOf(v *state.View, stack string, spec *manifest.Service) string {
-	_, rel := applied(v, stack)
-	for _, m := range mountsOf(spec) {
+	_, rel := coverage.Applied(v, stack)
+	for _, m := range coverage.MountsOf(spec) {
 		if !m.ReadOnly && rel.Stack.KindOfMount(m) == manifest.DataShared {
 			return m.Target
 		}

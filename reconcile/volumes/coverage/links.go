@@ -1,4 +1,4 @@
-package workflow
+package coverage
 
 import (
 	"cmp"
@@ -27,8 +27,8 @@ func realPath(v *state.View, node, host string) string {
 
 // HostPathsOf returns the host paths that a service of a stack mounts.
 func HostPathsOf(v *state.View, stack string, spec *manifest.Service) (paths []string) {
-	_, rel := applied(v, stack)
-	for _, m := range mountsOf(spec) {
+	_, rel := Applied(v, stack)
+	for _, m := range MountsOf(spec) {
 		if host := rel.Stack.HostPathOf(m.Kind, m.Source); host != "" && !slices.Contains(paths, host) {
 			paths = append(paths, host)
 		}

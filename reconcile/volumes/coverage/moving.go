@@ -1,14 +1,12 @@
-package workflow
+package coverage
 
 import (
 	"slices"
-	"strings"
 
-	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/placement/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -43,7 +41,7 @@ func waitingServices(v *state.View, stack string, rel *state.Release) (names []s
 // along counts only until other data of the stack has arrived.
 func awaitsMove(v *state.View, stack string, current, next *manifest.Service) bool {
 	isPlacedAlike := current.Node == next.Node && slices.Equal(current.Placement.Constraints, next.Placement.Constraints)
-	if isPlacedAlike || isGlobal(next) && next.Node == "" {
+	if isPlacedAlike || IsGlobal(next) && next.Node == "" {
 		return false
 	}
 	var leavesPaths, hasArrived bool
@@ -56,7 +54,7 @@ func awaitsMove(v *state.View, stack string, current, next *manifest.Service) bo
 		case nodes.NewCache(v).MeetsConstraints(next, vol.Node):
 			hasArrived = hasArrived || !vol.Orphan && !nodes.NewCache(v).MeetsConstraints(current, vol.Node)
 		case !data.UsesCopy(v, stack, current, vol) || data.RoleOf(v, vol) == data.CopyRejected:
-		case data.StaysBehind(v, stack, vol) || isMountedReadOnly(v, vol):
+		case data.StaysBehind(v, stack, vol) || IsMountedReadOnly(v, vol):
 			leavesPaths = true
 		default:
 			return true
@@ -66,32 +64,32 @@ func awaitsMove(v *state.View, stack string, current, next *manifest.Service) bo
 }
 
 // runningMember returns a waiting service in the version that it runs.
-func runningMember(v *state.View, stack *state.Stack, name string) member {
+func runningMember(v *state.View, stack *state.Stack, name string) Member {
 	svc, _ := v.Services.Get(state.ServiceKey(stack.Name, name))
 	rel := v.ReleaseOf(stack, name, svc.Value.Target)
-	return member{stack: stack, rel: rel, spec: v.ServiceSpec(svc.Value.Target), isWaiting: true}
+	return Member{Stack: stack, Release: rel, Spec: v.ServiceSpec(svc.Value.Target), IsWaiting: true}
 }
 
-// isMeantFor reports whether a node may have the repository of the service. A restricted worker gets none from a
+// IsMeantFor reports whether a node may have the repository of the service. A restricted worker gets none from a
 // version that belongs on another node, such as after a rollback, or when only some replicas have moved. One outside the
 // pool gets only those that a service names.
-func (m member) isMeantFor(v *state.View, id string) bool {
+func (m Member) IsMeantFor(v *state.View, id string) bool {
 	node := v.Nodes.Ref(id)
-	if node != nil && node.Value.OutsidePool && m.spec.Backup.Default {
+	if node != nil && node.Value.OutsidePool && m.Spec.Backup.Default {
 		return false
 	}
 	if node == nil || !node.Value.Restricted || node.Value.Gone != nil {
 		return true
 	}
-	return m.spec.MayRunOn(node.Value.Name) && (!m.isWaiting || nodes.NewCache(v).MeetsConstraints(m.spec, id))
+	return m.Spec.MayRunOn(node.Value.Name) && (!m.IsWaiting || nodes.NewCache(v).MeetsConstraints(m.Spec, id))
 }
 
-// followPolicy gives a queued backup the policy that its data has now. The data may have moved meanwhile.
-func (c *coverage) followPolicy(op *Operation, part *Part) {
-	if op.Kind != Backup || op.Trigger == Prune || part.Replica == ClusterState {
+// FollowPolicy gives a queued backup the policy that its data has now. The data may have moved meanwhile.
+func (c *Index) FollowPolicy(op *volumes.Operation, part *volumes.Part) {
+	if op.Kind != volumes.Backup || op.Trigger == volumes.Prune || part.Replica == volumes.ClusterState {
 		return
 	}
-	for _, current := range c.stackCandidates(op.Stack) {
+	for _, current := range c.StackCandidates(op.Stack) {
 		isSame := current.Service == part.Service && current.Replica == part.Replica && current.Node == part.Node
 		if isSame && current.Policy.Repository != part.Policy.Repository {
 			*part = current
@@ -99,17 +97,17 @@ func (c *coverage) followPolicy(op *Operation, part *Part) {
 	}
 }
 
-// checkAccess returns why a part must not give its node its repository, or "". It may have been planned, or its
+// CheckAccess returns why a part must not give its node its repository, or "". It may have been planned, or its
 // snapshot taken, before the data moved to a restricted worker.
-func (c *coverage) checkAccess(op *Operation, part Part) string {
-	node, _ := c.v.Nodes.Get(part.Node)
-	isChosenForNode := op.Foreign || op.Trigger == Prune || len(op.Lost) > 0
+func (c *Index) CheckAccess(op *volumes.Operation, part volumes.Part) string {
+	node, _ := c.View.Nodes.Get(part.Node)
+	isChosenForNode := op.Foreign || op.Trigger == volumes.Prune || len(op.Lost) > 0
 	if op.Rollback != nil {
-		old, _ := c.v.Releases.Get(op.Rollback.Release)
-		isChosenForNode = nodes.NewCache(c.v).MeetsConstraints(c.v.ServiceSpec(old.Value.Services[part.Service]), part.Node)
+		old, _ := c.View.Releases.Get(op.Rollback.Release)
+		isChosenForNode = nodes.NewCache(c.View).MeetsConstraints(c.View.ServiceSpec(old.Value.Services[part.Service]), part.Node)
 	}
-	isInUse := func(p Part) bool { return p.Node == part.Node && p.Policy.Repository == part.Policy.Repository }
-	if !node.Value.Restricted || isChosenForNode || slices.ContainsFunc(c.stackCandidates(op.Stack), isInUse) {
+	isInUse := func(p volumes.Part) bool { return p.Node == part.Node && p.Policy.Repository == part.Policy.Repository }
+	if !node.Value.Restricted || isChosenForNode || slices.ContainsFunc(c.StackCandidates(op.Stack), isInUse) {
 		return ""
 	}
 	why := "the restricted worker " + node.Value.Name + " may not use repository " + part.Policy.Repository
@@ -117,39 +115,4 @@ func (c *coverage) checkAccess(op *Operation, part Part) string {
 		return why + "; revert the commit and move the data back first"
 	}
 	return why + " any more; try again"
-}
-
-// waitingNotices reports the services whose backup policy in Git awaits a move, and that had none before.
-func (c *coverage) waitingNotices() (notices []api.Notice) {
-	for name := range c.v.Stacks.All() {
-		_, rel := applied(c.v, name)
-		if !rel.Stack.HasBackups {
-			continue
-		}
-		var unsaved []string
-		for _, m := range membersOf(c.v, name) {
-			isWanted := c.v.ServiceSpec(rel.Services[m.spec.Name]).Backup != nil
-			if m.isWaiting && m.spec.Backup == nil && isWanted && c.writesData(m) {
-				unsaved = append(unsaved, m.key())
-			}
-		}
-		if len(unsaved) > 0 {
-			message := strings.Join(unsaved, ", ") + " has no backup until its data has moved, " +
-				"because the policy in Git is for its new node"
-			notices = append(notices, api.Notice{
-				Stack: name, Reason: state.Reason{ID: catalog.BackupFailed, Message: message},
-				Action: "run the `gitopsctl volume move` that `gitopsctl status " + name + "` prints",
-			})
-		}
-	}
-	return notices
-}
-
-func (c *coverage) writesData(m member) bool {
-	for _, e := range c.v.Volumes.All() {
-		if c.mayMigrate(m, e.Value) {
-			return true
-		}
-	}
-	return false
 }

@@ -1,0 +1,8 @@
+package workflow
+
+const (
+	MaxKeep    = maxKeep
+	RetryDelay = retryDelay
+)
+
+var RunningUsers = runningUsers
