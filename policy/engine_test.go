@@ -570,8 +570,9 @@ func denied(v Verdict) []string {
 
 // One more exemption never adds a denial, and the same input gives the same verdict.
 func TestExemptionsOnlyLoosen(t *testing.T) {
-	if testing.Short() {
-		t.Skip("compiles a policy for each generated case")
+	byLevel := map[Level]*Engine{}
+	for _, level := range []Level{Enforce, Advise, Off} {
+		byLevel[level] = newEngine(t, Options{Level: level})
 	}
 	rapid.Check(t, func(rt *rapid.T) {
 		stacks := rapid.SliceOfN(rapid.Custom(genStack), 1, 4).Draw(rt, "stacks")
@@ -579,7 +580,11 @@ func TestExemptionsOnlyLoosen(t *testing.T) {
 		level := rapid.SampledFrom([]Level{Enforce, Advise, Off}).Draw(rt, "level")
 		sets := map[string]Level{Restricted: rapid.SampledFrom([]Level{Enforce, Advise, Off}).Draw(rt, "restricted")}
 		engine := func(x []Exemption) *Engine {
-			return newEngine(t, Options{Level: level, Source: Source{Scope: Scope{Sets: sets}, Exemptions: x}})
+			e, err := byLevel[level].With(t.Context(), Source{Scope: Scope{Sets: sets}, Exemptions: x})
+			if err != nil {
+				rt.Fatal(err)
+			}
+			return e
 		}
 		less, one := engine(list[:len(list)-1]), engine(list)
 		for _, s := range stacks {
