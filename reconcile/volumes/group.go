@@ -70,6 +70,7 @@ func (g Group) LastRestore(v *state.View) (last time.Time) {
 	return last
 }
 
+// Overlaps reports whether one of two volumes contains the other.
 func Overlaps(a, b state.Volume) bool {
 	return ContainsVolume(a, b) || ContainsVolume(b, a)
 }

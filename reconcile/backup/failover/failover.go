@@ -24,10 +24,12 @@ const (
 )
 
 const (
+	// PrepareTimeout limits the preparation of a switchover or a failover.
 	PrepareTimeout = time.Hour
 	// retryDelay is how long an automatic failover waits after one was abandoned.
 	retryDelay = 5 * time.Second
 
+	// BeforeRestore is the reason not to use a copy that predates a restore.
 	BeforeRestore = "its copy is from before the last restore, which a failover would undo"
 )
 
@@ -176,7 +178,7 @@ func (p *planner) noteStop(s *volumes.Standby) {
 	case by.IsZero():
 		s.Stopped, s.Lost = volumes.Instant{}, time.Time{}
 	case !by.Equal(s.Stopped.Log):
-		s.Stopped, s.Lost = volumes.Instant{by, p.now.Wall.UTC().Add(by.Sub(p.now.Log))}, lost
+		s.Stopped, s.Lost = volumes.Instant{Log: by, Wall: p.now.Wall.UTC().Add(by.Sub(p.now.Log))}, lost
 	}
 }
 

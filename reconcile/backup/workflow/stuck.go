@@ -12,7 +12,7 @@ import (
 const (
 	// StuckTime is how long an operation may hold services without progress.
 	StuckTime = 40 * time.Second
-	// A database may work on a dump for quietLoadTime after it has read it.
+	// QuietLoadTime is how long a database may work on a dump after it has read it.
 	QuietLoadTime = 10 * time.Minute
 )
 
