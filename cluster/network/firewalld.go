@@ -48,18 +48,16 @@ func firewalldTableOf(chains []*nftables.Chain) *nftables.Table {
 }
 
 // wantsZone reports whether the node should configure firewalld. It leaves the decision to an administrator who has
-// put the bridges in a zone, and keeps the rules of an upgraded node where they still work.
-func (m *Manager) wantsZone(conn *nftables.Conn, table *nftables.Table, mode Forwarding) bool {
-	if _, err := exec.LookPath("firewall-cmd"); err != nil || table == nil || m.isConfiguredIn(conn, table) {
-		return false
-	}
-	return mode != ForwardingLegacy || isLocked(conn, table)
+// put the bridges in a zone.
+func (m *Manager) wantsZone(conn *nftables.Conn, table *nftables.Table) bool {
+	_, err := exec.LookPath("firewall-cmd")
+	return err == nil && table != nil && !m.isConfiguredIn(conn, table)
 }
 
 // ensureZone configures firewalld if that is needed, and reports whether it tried. After a failure it waits, because
 // each attempt may reload the firewall.
 func (m *Manager) ensureZone(ctx context.Context, conn *nftables.Conn, table *nftables.Table) bool {
-	if time.Since(m.zoneTried) < firewalldRetry || !m.wantsZone(conn, table, m.forwarding()) {
+	if time.Since(m.zoneTried) < firewalldRetry || !m.wantsZone(conn, table) {
 		return false
 	}
 	m.zoneTried = time.Now()

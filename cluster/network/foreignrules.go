@@ -2,7 +2,6 @@ package network
 
 import (
 	"slices"
-	"strings"
 
 	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
@@ -142,20 +141,4 @@ func (t foreignTable) findDefault(rules []*nftables.Rule) (start int, denies boo
 		start--
 	}
 	return start, denies
-}
-
-// hasDenial reports whether rules, or the chains that they lead to, deny any traffic. It skips the chains with which
-// Docker, Tailscale and libvirt protect their own interfaces.
-func (t foreignTable) hasDenial(rules []*nftables.Rule, seen map[string]bool) bool {
-	return slices.ContainsFunc(rules, func(raw *nftables.Rule) bool {
-		r := parseRule(raw)
-		if r.action != actionJump || seen[r.target] {
-			return r.denies()
-		}
-		seen[r.target] = true
-		isGenerated := slices.ContainsFunc([]string{"DOCKER", "ts-", "LIBVIRT_"}, func(prefix string) bool {
-			return strings.HasPrefix(r.target, prefix) && r.target != dockerUserChain
-		})
-		return !isGenerated && t.hasDenial(t.rules(r.target), seen)
-	})
 }

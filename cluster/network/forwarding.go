@@ -17,21 +17,21 @@ import (
 // Forwarding selects how a node treats the host's forward rules and the traffic that is not its own.
 type Forwarding string
 
-// The default is ForwardingStrict, or ForwardingLegacy on a node that a release without these modes set up.
+// The default is ForwardingStrict, or ForwardingRouter on a node that a release without these modes set up.
 const (
 	// ForwardingStrict applies the host's forward rules first. If gitopsd turned on IP forwarding, the host does not
 	// route between its own interfaces.
 	ForwardingStrict Forwarding = "strict"
 	// ForwardingRouter applies the host's forward rules first, and lets the host route.
 	ForwardingRouter Forwarding = "router"
-	// ForwardingLegacy accepts task traffic before the host's forward rules, and lets the host route.
-	ForwardingLegacy Forwarding = "legacy"
+	// forwardingLegacy is a former mode, which now means ForwardingRouter.
+	forwardingLegacy Forwarding = "legacy"
 )
 
 // Validate returns an error unless f is a known mode or empty.
 func (f Forwarding) Validate() error {
-	if !slices.Contains([]Forwarding{"", ForwardingStrict, ForwardingRouter, ForwardingLegacy}, f) {
-		return fmt.Errorf("unknown forwarding mode %q: use strict, router or legacy", f)
+	if !slices.Contains([]Forwarding{"", ForwardingStrict, ForwardingRouter, forwardingLegacy}, f) {
+		return fmt.Errorf("unknown forwarding mode %q: use strict or router", f)
 	}
 	return nil
 }
@@ -55,7 +55,7 @@ func (m *Manager) readDefaultForwarding() (mode Forwarding, isRecorded bool) {
 	}
 	_, noTable := new(nftables.Conn).ListTableOfFamily(m.cfg.Name, nftables.TableFamilyIPv4)
 	if noTable == nil || exists(m.keyFile()) || exists(m.savedSysctlsFile()) {
-		return ForwardingLegacy, false
+		return ForwardingRouter, false
 	}
 	return ForwardingStrict, false
 }
@@ -76,7 +76,10 @@ func (m *Manager) forwarding() Forwarding {
 				"mode", m.defaultForwarding, "error", err)
 		}
 	})
-	return cmp.Or(m.cfg.Forwarding, m.defaultForwarding)
+	if mode := cmp.Or(m.cfg.Forwarding, m.defaultForwarding); mode != forwardingLegacy {
+		return mode
+	}
+	return ForwardingRouter
 }
 
 // forgetForwarding removes the record, unless the overlay key would then be mistaken for the trace of an upgrade.
@@ -135,26 +138,4 @@ func (m *Manager) specUplinks(spec *tableSpec) {
 			spec.add(pairSet, nftables.SetElement{Key: slices.Concat(name, name)})
 		}
 	}
-}
-
-// legacyRisks describes what the legacy mode lets through on this host and the strict mode would not.
-func (m *Manager) legacyRisks(links []netlink.Link) (risks []string) {
-	conn := new(nftables.Conn)
-	chains, _ := m.foreignChains(conn) // the callers report that nftables cannot be read
-	for _, c := range chains {
-		if !isForwardHook(c) || c.Table.Name == firewalldTable {
-			continue
-		}
-		table := foreignTable{conn, c.Table}
-		rules := slices.DeleteFunc(table.rules(c.Name), m.isOpening)
-		start, denies := table.findDefault(rules)
-		if (denies || hasDropPolicy(c) || ofIptables(c)) && table.hasDenial(rules[:start], map[string]bool{}) {
-			risks = append(risks, "task traffic and published ports bypass the rules in "+chainTitle(c))
-		}
-	}
-	uplinks := slices.DeleteFunc(m.findUplinks(links), func(l netlink.Link) bool { return l.Attrs().MasterIndex != 0 })
-	if len(uplinks) > 1 {
-		risks = append(risks, "gitopsd turned on IP forwarding, so the host routes between its interfaces")
-	}
-	return risks
 }

@@ -79,43 +79,39 @@ func TestLabHostRulesComeFirst(t *testing.T) {
 	}
 }
 
-func TestLabUpgradeKeepsForwarding(t *testing.T) {
+func TestLabLegacyMeansRouter(t *testing.T) {
 	if !inLab(t) {
 		return
 	}
-	old, client := newLab(t), outside(t)
+	check(t, writeSysctl(forwardKey, "0"))
+	client, private := outside(t), addSegment(t, "private", "", "198.51.100")
+	serveAt(t, private, "private", 80)
+	old := newLab(t)
 	publishTwoPorts(t, old)
 	runIptables(t, dockerUserRules...)
 	_, err := old.PublicKey()
 	check(t, err)
-	if m, _ := restart(t, old, ""); m.forwarding() != ForwardingStrict {
-		t.Errorf("a new node restarts in the mode %s", m.forwarding())
-	}
+	for _, c := range []struct {
+		name     string
+		recorded string // the earliest releases wrote no record
+		flag     Forwarding
+	}{{"flag", "strict", "legacy"}, {"record", "legacy", ""}, {"no record", "", ""}} {
+		t.Run(c.name, func(t *testing.T) {
+			check(t, os.WriteFile(old.forwardingFile(), []byte("strict"), 0o600))
+			restart(t, old, "")
+			mustFail(t, client, "198.51.100.2:80")
 
-	check(t, os.Remove(old.forwardingFile())) // earlier releases did not write it
-	m, log := restart(t, old, "")
-	mustAsk(t, client, "192.0.2.1:8081", "web")
-	const risk = "bypass the rules in ip filter FORWARD"
-	if risks := strings.Join(m.InspectHost().ForwardRisks, "\n"); !strings.Contains(risks, risk) {
-		t.Errorf("InspectHost reports %q", risks)
-	}
-	if !strings.Contains(log.String(), risk) {
-		t.Errorf("no warning in the log:\n%s", log)
-	}
+			check(t, os.WriteFile(old.forwardingFile(), []byte(c.recorded), 0o600))
+			run(t, "", needTool(t, "iptables-nft"), "-I", "DOCKER-USER", "-o", old.bridgePrefix()+"+",
+				"-m", "comment", "--comment", old.cfg.Name+": to our networks", "-j", "ACCEPT")
+			mustAsk(t, client, "192.0.2.1:8081", "web") // as that mode left it
 
-	run(t, `table inet restrict {
-		chain forward {
-			type filter hook forward priority -1
-			iifname "uplink" meta l4proto tcp ct direction original ct original proto-dst 8081 ip saddr != 192.0.2.7 drop
-		}
-	}`, needTool(t, "nft"), "-f", "-")
-	prepare(t, m)
-	mustFail(t, client, "192.0.2.1:8081") // a separate table applies in this mode too
-	run(t, "delete table inet restrict", "nft", "-f", "-")
-
-	restart(t, old, ForwardingStrict)
-	mustAsk(t, client, "192.0.2.1:8080", "web")
-	mustFail(t, client, "192.0.2.1:8081")
+			restart(t, old, c.flag)
+			mustAsk(t, client, "192.0.2.1:8080", "web")
+			mustFail(t, client, "192.0.2.1:8081")
+			mustAsk(t, client, "198.51.100.2:80", "private")
+		})
+	}
 }
 
 // addSegment links a new namespace to the host by a veth pair. With a subnet such as 198.51.100, the namespace has

@@ -1,7 +1,6 @@
 package network
 
 import (
-	"cmp"
 	"fmt"
 	"runtime"
 
@@ -18,7 +17,6 @@ type HostSupport struct {
 	InputFilters []string         // input chains of other programs that drop by default
 	LockedChains []string         // filtering chains that only their owner may change, and that do not name our bridges
 	LockedFix    string           // what to do about LockedChains
-	ForwardRisks []string         // what an upgraded node forwards until its operator chooses a mode
 	LegacyFilter bool             // legacy iptables has a filter table
 	BridgePrefix string           // the start of this instance's bridge names
 }
@@ -49,8 +47,7 @@ func (m *Manager) inspectFirewall(support *HostSupport) error {
 	if err != nil {
 		return err
 	}
-	mode, _ := m.readDefaultForwarding()
-	getsZone := m.wantsZone(conn, firewalldTableOf(chains), cmp.Or(m.cfg.Forwarding, mode))
+	getsZone := m.wantsZone(conn, firewalldTableOf(chains))
 	var locked []*nftables.Chain
 	for _, c := range chains {
 		table := foreignTable{conn, c.Table}
@@ -67,13 +64,6 @@ func (m *Manager) inspectFirewall(support *HostSupport) error {
 	}
 	if len(locked) > 0 {
 		support.LockedChains, support.LockedFix = chainTitles(locked), m.lockedFix(locked)
-	}
-	if mode == ForwardingLegacy && m.cfg.Forwarding == "" {
-		links, err := dumpAll(netlink.LinkList)
-		if err != nil {
-			return fmt.Errorf("list the host's links: %w", err)
-		}
-		support.ForwardRisks = m.legacyRisks(links)
 	}
 	return nil
 }

@@ -123,8 +123,8 @@ func (m *Manager) applyIPv6() (err error) {
 	}
 	s.overlap = m.refuseOverlaps()
 	defer func() { s.failed = err != nil }()
-	// An upgraded node keeps its traffic as it is. Once tasks have IPv6, they keep it while the host's route is away.
-	s.outbound = s.outbound || len(s.Interfaces) > 0 && m.forwarding() != ForwardingLegacy && m.hasOutboundIPv6()
+	// Once tasks have IPv6, they keep it while the host's route is away.
+	s.outbound = s.outbound || len(s.Interfaces) > 0 && m.hasOutboundIPv6()
 	local := m.activeIPv6()
 	s.remote = m.remoteIPv6()
 	if len(local) == 0 && !m.hasIPv6Table() {

@@ -28,9 +28,9 @@ type Neighbours struct {
 // accept in our own table does not help against a drop in theirs.
 //
 // Forward chains that deny by default, by policy or with a final rule, get accept rules for our bridges and the overlay.
-// These follow the administrator's rules and precede the default. With [ForwardingLegacy] they go to the top instead,
-// or into DOCKER-USER. Input chains get rules at the top for the keeper's DNS and for internal routes. Our own table
-// decides what may pass between networks and from outside. firewalld gets a zone instead of rules.
+// These follow the administrator's rules and precede the default. Input chains get rules at the top for the keeper's
+// DNS and for internal routes. Our own table decides what may pass between networks and from outside. firewalld gets a
+// zone instead of rules.
 //
 // It is idempotent, and must be repeated: a restart of dockerd, ufw or firewalld rewrites the chains. Our rules are
 // recognized by their comment. A chain that refuses changes is reported in the result and is no error.
@@ -57,7 +57,7 @@ func (m *Manager) EnsureForwarding(ctx context.Context) (Neighbours, error) {
 		if hasZone && c.Table.Name == firewalldTable {
 			continue
 		}
-		changed, err := m.openChain(conn, c, chains)
+		changed, err := m.openChain(conn, c)
 		switch {
 		case err != nil && !m.isConfiguredIn(conn, c.Table):
 			m.log.Debug("failed to change a firewall chain", "chain", chainTitle(c), "error", err)
@@ -84,16 +84,16 @@ func (m *Manager) EnsureForwarding(ctx context.Context) (Neighbours, error) {
 
 // openChain makes our rules in a foreign chain match the wanted ones. It writes through a connection of its own, because
 // a refused transaction leaves errors on the socket that would fail the next read.
-func (m *Manager) openChain(reader *nftables.Conn, c *nftables.Chain, all []*nftables.Chain) (changed bool, err error) {
+func (m *Manager) openChain(reader *nftables.Conn, c *nftables.Chain) (changed bool, err error) {
 	rules, err := reader.GetRules(c.Table, c)
 	if err != nil {
 		return false, fmt.Errorf("list rules: %w", err)
 	}
 	foreign := slices.DeleteFunc(slices.Clone(rules), m.isOpening)
 	position, denies := foreignTable{reader, c.Table}.findDefault(foreign)
-	wanted := m.openings(c, all, denies, len(foreign) > 0)
+	wanted := m.openings(c, denies, len(foreign) > 0)
 	// firewalld rejects in the chains of its zones, and accepts published ports before them.
-	isHostFirst := isForwardHook(c) && c.Table.Name != firewalldTable && m.forwarding() != ForwardingLegacy
+	isHostFirst := isForwardHook(c) && c.Table.Name != firewalldTable
 	var have []string
 	for _, r := range rules {
 		if m.isOpening(r) {
@@ -191,7 +191,7 @@ func (m *Manager) closeForwarding() error {
 }
 
 // foreignChains lists the chains of other programs that may hold our accept rules: those on the forward and input
-// hooks, and DOCKER-USER.
+// hooks, and DOCKER-USER, where earlier releases put them.
 func (m *Manager) foreignChains(conn *nftables.Conn) ([]*nftables.Chain, error) {
 	var out []*nftables.Chain
 	for _, family := range []nftables.TableFamily{nftables.TableFamilyIPv4, nftables.TableFamilyINet} {
@@ -243,7 +243,7 @@ func ofIptables(c *nftables.Chain) bool {
 }
 
 // openings returns the accept rules that a foreign chain needs for task traffic.
-func (m *Manager) openings(c *nftables.Chain, all []*nftables.Chain, endsInDenial, hasRules bool) []ruleSpec {
+func (m *Manager) openings(c *nftables.Chain, endsInDenial, hasRules bool) []ruleSpec {
 	ours := m.bridgePrefix()
 	tag := m.cfg.Name + ": "
 	through := []ruleSpec{
@@ -256,14 +256,11 @@ func (m *Manager) openings(c *nftables.Chain, all []*nftables.Chain, endsInDenia
 			ruleSpec{text: tag + "from our overlay", exprs: join(iif(overlay), count, accept())},
 			ruleSpec{text: tag + "to our overlay", exprs: join(oif(overlay), count, accept())})
 	}
-	usesDockerUser := m.forwarding() == ForwardingLegacy && ofIptables(c) && slices.ContainsFunc(all, isDockerUser)
 	needed := endsInDenial || hasDropPolicy(c) || (hasRules && (ofIptables(c) || c.Table.Name == firewalldTable))
 	switch {
 	case c.Table.Family == nftables.TableFamilyIPv6 && !m.hasIPv6Table():
 		return nil
-	case isDockerUser(c) && usesDockerUser:
-		return through
-	case isDockerUser(c) || !needed || (isForwardHook(c) && usesDockerUser):
+	case isDockerUser(c) || !needed:
 		return nil
 	case isForwardHook(c):
 		return through

@@ -109,9 +109,8 @@ type Manager struct {
 	recordForwarding  sync.Once
 	defaultForwarding Forwarding     // set by recordForwarding
 	uplinks           []netlink.Link // between which nothing is routed
-	warnLegacy        sync.Once
-	zoneTried         time.Time // when firewalld was last configured
-	zoneErr           error     // why that failed
+	zoneTried         time.Time      // when firewalld was last configured
+	zoneErr           error          // why that failed
 
 	deleting  sync.WaitGroup
 	detaching sync.Map // by task, a channel that is closed once the links of its last Detach are gone
@@ -166,13 +165,6 @@ func (m *Manager) Prepare(ctx context.Context) (Neighbours, error) {
 	}
 	if mode == ForwardingStrict {
 		m.uplinks = m.findUplinks(links)
-	} else if mode == ForwardingLegacy && m.cfg.Forwarding == "" {
-		m.warnLegacy.Do(func() {
-			for _, risk := range m.legacyRisks(links) {
-				m.log.Warn("this node forwards as it did before its upgrade; pass --forwarding strict to end that",
-					"risk", risk)
-			}
-		})
 	}
 	if err := m.rereadTable(); err != nil {
 		return Neighbours{}, err

@@ -59,9 +59,6 @@ func (o *options) trialOptions(facts preflight.Facts) (*options, error) {
 	t.dataDir = filepath.Join(preflight.NearestExisting(o.dataDir), ".gitopsd-"+t.instance)
 	t.containerd, t.snapshotter, t.keeper = facts.Containerd, o.snapshotter, o.keeper
 	t.pool, t.bits, t.mtu, t.forwarding = o.pool, 24, o.mtu, o.forwarding
-	if len(facts.Network.ForwardRisks) > 0 {
-		t.forwarding = string(network.ForwardingLegacy)
-	}
 	t.overlay, t.policyLevel, t.logLevel = string(network.Routes), "off", "error"
 	t.source.URL, t.source.Name, t.source.Yes = filepath.Join(t.dataDir, "check.git"), "check", true
 	err := t.complete()

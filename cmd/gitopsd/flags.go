@@ -78,8 +78,7 @@ func (o *options) addClusterFlags(f *pflag.FlagSet) {
 	f.IntVar(&o.mtu, "mtu", 0,
 		"MTU of task networks and the overlay; set it where ICMP is filtered (default: follow the path MTU)")
 	f.StringVar(&o.forwarding, "forwarding", "",
-		"strict (the host's forward rules apply first), router (the host may also route) or legacy "+
-			"(default: strict, or legacy on an upgraded node)")
+		"strict, or router if the host may also route between its interfaces; legacy means router (default: strict)")
 	f.StringSliceVar(&o.pool, "pool", defaultPool,
 		"address ranges for task networks; ranges used by host routes or Docker are skipped")
 	f.IntVar(&o.bits, "block-bits", 19, "prefix length of each node's address block; a network takes at least a /26")

@@ -86,7 +86,7 @@
 //
 // # State, files and processes that 0.2.0 left
 //
-//   - cluster/network: ForwardingLegacy is the default on an upgraded node. It also keeps outbound IPv6 off.
+//   - cluster/network: ForwardingRouter is the default on an upgraded node, and its accept rules leave DOCKER-USER.
 //   - cluster/keeper/names: the DNS server also listens on port 53 until the firewall has the redirect.
 //   - cluster/network/ingress: a proxy that reports a lower level is not asked for the services that requests await.
 //   - cluster/worker: replaceHostNames leaves a hosts file without the managed section alone.

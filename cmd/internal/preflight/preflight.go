@@ -199,9 +199,6 @@ func (r *report) checkFirewall() string {
 		r.add(Warn, "incoming traffic is filtered by "+strings.Join(chains, ", "),
 			"in a cluster, make sure that the other nodes can reach "+r.portList())
 	}
-	for _, risk := range r.Network.ForwardRisks {
-		r.add(Warn, risk, "review the host's forward rules, then pass --forwarding strict; --forwarding legacy keeps this")
-	}
 	if r.Network.LegacyFilter {
 		r.add(Warn, "legacy iptables is in use, and gitopsd cannot add rules to it",
 			fmt.Sprintf("if it drops forwarded traffic, run `iptables-legacy -I FORWARD -i %[1]s+ -j ACCEPT; "+

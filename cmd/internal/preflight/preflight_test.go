@@ -39,7 +39,6 @@ func TestEveryProblemNamesAFix(t *testing.T) {
 		{func(f *Facts) { f.InitErr = broken }, "keeper warn: .*CGO_ENABLED=0 and -buildmode=exe"},
 		{func(f *Facts) { f.Network.InputFilters = []string{"ip filter INPUT"} }, "firewall warn: .*7440/tcp"},
 		{func(f *Facts) { f.Network.LockedChains, f.Network.LockedFix = []string{"a"}, "open" }, "firewall warn: open"},
-		{func(f *Facts) { f.Network.ForwardRisks = []string{"a"} }, "firewall warn: .*--forwarding strict.*"},
 		{func(f *Facts) { f.Network.LegacyFilter = true }, "firewall warn: .*iptables-legacy.*"},
 		{func(f *Facts) { f.PortErrs[port] = syscall.EADDRINUSE }, "ports warn: .*--bind"},
 		{func(f *Facts) { f.PortErrs[port], f.Clustered = syscall.EADDRINUSE, true }, "ports fail: .*--bind"},
