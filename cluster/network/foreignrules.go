@@ -117,6 +117,18 @@ func (t foreignTable) rules(chain string) []*nftables.Rule {
 	return rules
 }
 
+// reachableRules returns the rules of a chain and of those that it leads to, apart from the chains in seen.
+func (t foreignTable) reachableRules(chain string, seen map[string]bool) (all []*nftables.Rule) {
+	seen[chain] = true
+	for _, raw := range t.rules(chain) {
+		all = append(all, raw)
+		if r := parseRule(raw); r.action == actionJump && !seen[r.target] {
+			all = append(all, t.reachableRules(r.target, seen)...)
+		}
+	}
+	return all
+}
+
 // findEnd returns the index of the first rule that no packet gets past, or len(rules), and whether that rule denies.
 // What DOCKER-USER denies is always the administrator's decision, not a default.
 func (t foreignTable) findEnd(rules []*nftables.Rule, depth int) (end int, denies bool) {

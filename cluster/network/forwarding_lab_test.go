@@ -79,6 +79,72 @@ func TestLabHostRulesComeFirst(t *testing.T) {
 	}
 }
 
+func TestLabOrphanedDockerUser(t *testing.T) {
+	if !inLab(t) {
+		return
+	}
+	check(t, writeSysctl(forwardKey, "1")) // so the host routes
+	m, client, private := newLab(t), outside(t), addSegment(t, "private", "", "198.51.100")
+	publishTwoPorts(t, m)
+	serveAt(t, client, "client", 9000)
+	serveAt(t, private, "private", 80)
+	const (
+		restrict = "-A DOCKER-USER -i uplink -p tcp -m conntrack --ctdir ORIGINAL --ctorigdstport 8081 -j DROP"
+		admit    = "-p tcp -m conntrack --ctorigdstport 8080 -j RETURN"
+	)
+	list := func() string { return run(t, "", needTool(t, "iptables-nft"), "-S") }
+	for _, c := range []struct {
+		name        string
+		rules       []string
+		calls       int
+		blocksTasks bool
+	}{
+		{name: "no FORWARD chain", rules: []string{restrict}, calls: 2},
+		{name: "FORWARD drops", rules: []string{restrict, "-P FORWARD DROP", "-A FORWARD -i uplink -j ACCEPT"}, calls: 2},
+		{name: "drops the rest", rules: []string{"-A DOCKER-USER " + admit, "-A DOCKER-USER -j DROP"}, calls: 2, blocksTasks: true},
+		{name: "names docker0", calls: 1, rules: []string{
+			"-A DOCKER-USER -i docker0 -j RETURN", "-A DOCKER-USER -p tcp --dport 80 -j RETURN", "-A DOCKER-USER -j DROP",
+		}},
+		{name: "names bridges further down", calls: 1, rules: []string{
+			"-N mine", "-A DOCKER-USER -j mine", "-A mine -i br-+ -j RETURN", "-A mine " + admit, "-A mine -j DROP",
+		}},
+		{name: "has a caller", rules: []string{restrict, "-N mine", "-A FORWARD -j mine", "-A mine -j DOCKER-USER"}},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			defer run(t, "delete table ip filter", needTool(t, "nft"), "-f", "-")
+			runIptables(t, "-N DOCKER-USER")
+			runIptables(t, c.rules...)
+			before := list()
+			if got := prepare(t, m); len(got.Problems) > 0 {
+				t.Error(got.Problems)
+			}
+			mustAsk(t, client, "192.0.2.1:8080", "web")
+			mustFail(t, client, "192.0.2.1:8081")
+			mustAsk(t, client, "198.51.100.2:80", "private")
+			if c.blocksTasks {
+				mustFail(t, m.pin("web"), "192.0.2.2:9000")
+			} else {
+				mustAsk(t, m.pin("web"), "192.0.2.2:9000", "client")
+			}
+			listHandles := func() string { return run(t, "", "nft", "-sa", "list", "table", "ip", "filter") }
+			first := listHandles()
+			if prepare(t, m); listHandles() != first || strings.Count(list(), callText) != c.calls {
+				t.Errorf("want %d calls that stay:\n%s\nafter\n%s", c.calls, listHandles(), first)
+			}
+			check(t, m.closeForwarding())
+			if after := list(); after != before {
+				t.Errorf("left behind:\n%s\nwant\n%s", after, before)
+			}
+
+			prepare(t, m)
+			runIptables(t, "-I FORWARD -j DOCKER-USER") // Docker starts
+			if prepare(t, m); strings.Contains(list(), callText) {
+				t.Errorf("the chain is called twice:\n%s", list())
+			}
+		})
+	}
+}
+
 func TestLabLegacyMeansRouter(t *testing.T) {
 	if !inLab(t) {
 		return

@@ -30,7 +30,7 @@ type Neighbours struct {
 // Forward chains that deny by default, by policy or with a final rule, get accept rules for our bridges and the overlay.
 // These follow the administrator's rules and precede the default. Input chains get rules at the top for the keeper's
 // DNS and for internal routes. Our own table decides what may pass between networks and from outside. firewalld gets a
-// zone instead of rules.
+// zone instead of rules. DOCKER-USER is called if nothing else calls it.
 //
 // It is idempotent, and must be repeated: a restart of dockerd, ufw or firewalld rewrites the chains. Our rules are
 // recognized by their comment. A chain that refuses changes is reported in the result and is no error.
@@ -48,6 +48,12 @@ func (m *Manager) EnsureForwarding(ctx context.Context) (Neighbours, error) {
 	if m.ensureZone(ctx, conn, firewalldTableOf(chains)) {
 		if chains, err = m.foreignChains(conn); err != nil {
 			return out, err
+		}
+	}
+	if i := slices.IndexFunc(chains, isDockerUser); i >= 0 { // before our rules accept anything
+		if err := m.callDockerUser(conn, chains[i]); err != nil {
+			out.Problems = append(out.Problems, fmt.Sprintf("gitopsd cannot call DOCKER-USER (%v), so its rules do not "+
+				"apply to tasks; run: iptables -I FORWARD -j DOCKER-USER", err))
 		}
 	}
 	firewalld := firewalldTableOf(chains)
@@ -89,6 +95,7 @@ func (m *Manager) openChain(reader *nftables.Conn, c *nftables.Chain) (changed b
 	if err != nil {
 		return false, fmt.Errorf("list rules: %w", err)
 	}
+	rules = slices.DeleteFunc(rules, isDockerUserCall)
 	foreign := slices.DeleteFunc(slices.Clone(rules), m.isOpening)
 	position, denies := foreignTable{reader, c.Table}.findDefault(foreign)
 	wanted := m.openings(c, denies, len(foreign) > 0)
@@ -223,10 +230,6 @@ func (m *Manager) foreignChainsWithIPv6(conn *nftables.Conn) ([]*nftables.Chain,
 	}
 	return out, err
 }
-
-const dockerUserChain = "DOCKER-USER"
-
-func isDockerUser(c *nftables.Chain) bool { return ofIptables(c) && c.Name == dockerUserChain }
 
 func isForwardHook(c *nftables.Chain) bool {
 	return c.Hooknum != nil && *c.Hooknum == *nftables.ChainHookForward
