@@ -118,13 +118,25 @@ func (m *Manager) virtualIP(addr, id string) netip.Addr {
 	return vip
 }
 
+// publicHosts are left to the public DNS, although a service and its stack may spell one. The list is short, because
+// proxies call names such as web.shop or sonarr.tv.
+var publicHosts = []string{
+	"docker.io", "ghcr.io", "github.com", "gitlab.com", "healthchecks.io", "matrix.org", "ntfy.sh", "plex.tv", "quay.io",
+	"sentry.io", "trakt.tv",
+}
+
+// withoutPublicHosts filters generated names. An alias is a declaration, and may hide any host.
+func withoutPublicHosts(generated []string) []string {
+	return slices.DeleteFunc(slices.Clone(generated), func(name string) bool { return slices.Contains(publicHosts, name) })
+}
+
 // serviceRecords returns the records of the service's names and that of tasks.NAME.
 func (m *Manager) serviceRecords(s endpoints.Service, vip network.VirtualIP) []names.Record {
 	stack, name, _ := strings.Cut(s.Key, "/")
 	local := endpoints.Filter(s.Tasks, func(t endpoints.Task) bool { return t.Node == m.cfg.Node })
 	service := names.Record{
 		Stack:     stack,
-		Names:     []string{name + "." + stack, name},
+		Names:     withoutPublicHosts([]string{name + "." + stack, name}),
 		Derived:   []string{stack + "_" + name},
 		Qualified: true,
 		Addrs:     vip.Backends,
@@ -133,7 +145,7 @@ func (m *Manager) serviceRecords(s endpoints.Service, vip network.VirtualIP) []n
 		Ports:     servicePorts(s.Manifest),
 	}
 	if project := s.Manifest.Project; project != "" {
-		service.Derived = append(service.Derived, name+"."+project, project+"_"+name)
+		service.Derived = withoutPublicHosts(append(service.Derived, name+"."+project, project+"_"+name))
 	}
 	if s.IsReplaced { // its own stack must not prefer it to a successor with the same name
 		service.Stack = ""
@@ -229,9 +241,10 @@ func legacyRecords(tasks []endpoints.Task, id string) []names.Record {
 		return nil
 	}
 	first := tasks[0]
+	generated := withoutPublicHosts(names.ServiceNames(first.Stack, first.Service))
 	out := []names.Record{{
 		Stack: first.Stack,
-		Names: names.ServiceNames(first.Stack, first.Service, endpoints.Aliases(first.Manifest, id)...),
+		Names: append(generated, endpoints.Aliases(first.Manifest, id)...),
 		Addrs: endpoints.Addrs(endpoints.Ready(tasks), id),
 		Ports: servicePorts(first.Manifest),
 	}}
