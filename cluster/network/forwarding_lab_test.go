@@ -100,7 +100,9 @@ func TestLabOrphanedDockerUser(t *testing.T) {
 		blocksTasks bool
 	}{
 		{name: "no FORWARD chain", rules: []string{restrict}, calls: 2},
-		{name: "FORWARD drops", rules: []string{restrict, "-P FORWARD DROP", "-A FORWARD -i uplink -j ACCEPT"}, calls: 2},
+		{name: "FORWARD drops", calls: 2, rules: []string{
+			restrict, "-P FORWARD DROP", "-A FORWARD -i uplink -j ACCEPT", "-A FORWARD -i private -j ACCEPT",
+		}},
 		{name: "drops the rest", rules: []string{"-A DOCKER-USER " + admit, "-A DOCKER-USER -j DROP"}, calls: 2, blocksTasks: true},
 		{name: "names docker0", calls: 1, rules: []string{
 			"-A DOCKER-USER -i docker0 -j RETURN", "-A DOCKER-USER -p tcp --dport 80 -j RETURN", "-A DOCKER-USER -j DROP",
@@ -155,6 +157,7 @@ func TestLabLegacyMeansRouter(t *testing.T) {
 	old := newLab(t)
 	publishTwoPorts(t, old)
 	runIptables(t, dockerUserRules...)
+	runIptables(t, "-P FORWARD ACCEPT")
 	_, err := old.PublicKey()
 	check(t, err)
 	for _, c := range []struct {
