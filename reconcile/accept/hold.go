@@ -42,6 +42,7 @@ var stackGuards = []func(a *acceptance) []hold{
 	(*acceptance).checkTakenPorts,
 	(*acceptance).checkTakenNames,
 	(*acceptance).checkDesertedNetworks,
+	(*acceptance).checkTrustedProxies,
 }
 
 // Limits of the stored reasons. Further ones appear once these are approved.
@@ -217,6 +218,8 @@ func (a *acceptance) adviseApproval(why state.Reason, name string, rev manifest.
 		return why.Advise(freePort)
 	case why.ID == catalog.PortTakeover:
 		advice = freePort + "; if each is meant for its own nodes, run `%s`"
+	case why.ID == catalog.NetworkTrustedProxies:
+		advice = "if the proxy is no task, run `%s`"
 	case why.ID == catalog.StackRenamed: // the rename is intended, but rarely the loss
 		advice = "to start without it, run `%s`"
 	}

@@ -60,12 +60,17 @@ func (a *acceptance) acceptStack(f manifest.FoundStack, spec *manifest.Stack, pr
 	if next.Wanted.Decision == state.DecisionAccepted {
 		next.Lacks = a.missingInputs(spec)
 	}
+	if next.Wanted.Decision == state.DecisionAccepted && a.recordsProxyLists() {
+		next.ProxyLists, _ = a.findProxyLists(spec)
+	}
 	isUpToDate := deployment.IsUpToDate(*old, next.Wanted)
 	isWaiting := frozen != nil || isGated && a.v.Releases.Has(next.Wanted.Release)
 	wasListed := isKnown && !old.Removing && !old.Unlisted
 	isUnchanged := wasListed && old.Dir == next.Dir && old.Node == next.Node && sameWanted(old.Wanted, next.Wanted)
 	if isUnchanged && (isWaiting || isUpToDate) {
-		if next.AsRendered != old.AsRendered || !slices.Equal(next.Lacks, old.Lacks) {
+		hasOtherLists := manifest.Hash(next.ProxyLists) != manifest.Hash(old.ProxyLists)
+		if next.AsRendered != old.AsRendered || !slices.Equal(next.Lacks, old.Lacks) || hasOtherLists {
+			old.ProxyLists = next.ProxyLists
 			old.AsRendered = old.AsRendered || next.AsRendered
 			old.Lacks = next.Lacks
 			a.plan.Items = append(a.plan.Items, state.Item{state.Put(f.Name, entry.Version, *old)})

@@ -13,6 +13,7 @@ const (
 	DNSRecordConflict            = "dns-record.conflict"
 	DNSRecordFailed              = "dns-record.failed"
 	DNSRecordNoTarget            = "dns-record.no-target"
+	DockerRange                  = "docker-range"
 	GeneratedCertificateExpiring = "generated.certificate-expiring"
 	NameTakeover                 = "name.takeover"
 	NetworkKept                  = "network-kept"
@@ -20,6 +21,7 @@ const (
 	NetworkFull                  = "network.full"
 	NetworkPolicyFailed          = "network.policy-failed"
 	NetworkRecreated             = "network.recreated"
+	NetworkTrustedProxies        = "network.trusted-proxies"
 	NetworkUnencrypted           = "network.unencrypted"
 	NetworkVIPDisabled           = "network.vip-disabled"
 	NetworkVIPUnavailable        = "network.vip-unavailable"
@@ -56,6 +58,7 @@ var networkRows = map[string]Row{
 	DNSRecordConflict:            {Alert: Usual},
 	DNSRecordFailed:              {Alert: Usual},
 	DNSRecordNoTarget:            {Alert: Usual},
+	DockerRange:                  {Alert: Usual},
 	GeneratedCertificateExpiring: {Alert: Urgent},
 	NameTakeover:                 {Alert: Usual, Fault: NoFault, EndedBy: ByApproval, Class: ClassHold},
 	NetworkKept:                  {Alert: Usual},
@@ -63,6 +66,7 @@ var networkRows = map[string]Row{
 	NetworkFull:                  {Alert: Usual, Fault: FaultCluster, EndedBy: ByOperator, Class: ClassUnplaced},
 	NetworkPolicyFailed:          {Alert: Usual},
 	NetworkRecreated:             {Alert: Usual},
+	NetworkTrustedProxies:        {Alert: Usual, Fault: NoFault, EndedBy: ByApproval, Class: ClassHold},
 	NetworkUnencrypted:           {Alert: Usual},
 	NetworkVIPDisabled:           {Alert: Usual},
 	NetworkVIPUnavailable:        {Alert: Usual},

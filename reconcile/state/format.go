@@ -27,6 +27,11 @@ const Format = 16
 // waits for them to be upgraded. Stored data of every format still opens.
 const OldestPeerFormat = 15
 
+// Each of these is the first log format with what its comment names.
+const (
+	ProxiesFormat = 16 // [Stack.ProxyLists]
+)
+
 // A node also runs under an older leader, so its worker and its status still ask for these formats. Each is the first
 // with what its comment names.
 const (

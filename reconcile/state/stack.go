@@ -165,6 +165,8 @@ type Stack struct {
 	Denial *Reason `json:"denial,omitempty" since:"14"`
 	// Lacks has the inputs without which the newest accepted release starts. They hold no later one.
 	Lacks []manifest.MissingInput `json:"lacks,omitempty" since:"15"`
+	// ProxyLists has the lists of trusted proxies that depend on the nodes' addresses, in the newest accepted release.
+	ProxyLists []ProxyList `json:"proxyLists,omitempty" since:"16"`
 	// Proven has the log time at which each service was seen to work on data that newer images had used before it.
 	Proven map[string]time.Time `json:"proven,omitempty" since:"15"`
 	// ImageUsers has the default user of each image that policy has read for the wanted, applied and stable
@@ -175,6 +177,16 @@ type Stack struct {
 // IsRollback reports whether the applied release is an earlier one, to which the stack has returned. A refresh of a
 // pinned stack is an update.
 func (s *Stack) IsRollback() bool { return s.Pinned != nil && s.Outcome.Trigger.Digests == "" }
+
+// ProxyList is a service's list of trusted proxies.
+type ProxyList struct {
+	Service string `json:"service"`
+	Setting string `json:"setting"` // such as "variable TRUSTED_PROXIES"
+	// Covered has the parts of the cluster's pool that the list trusts. Its entries are not stored, and may be secret.
+	Covered []string `json:"covered,omitempty"`
+	// IsApproved is set once a user has deployed the list although it missed a node. It then outlives the setting.
+	IsApproved bool `json:"approved,omitempty"`
+}
 
 // Refresh is a new digest for the image of a container.
 type Refresh struct {

@@ -1,10 +1,7 @@
 package compose
 
 import (
-	"maps"
-	"net/netip"
 	"path"
-	"regexp"
 	"slices"
 
 	"github.com/compose-spec/compose-go/v2/types"
@@ -47,7 +44,6 @@ func (c *converter) processKeys(in types.ServiceConfig, k *manifest.Container) {
 			k.Mounts[at].Relabel = v.Bind.SELinux
 		}
 	}
-	c.noteDockerRanges(in.Name, k.Env)
 }
 
 func (c *converter) blockLimits(service string, in *types.BlkioConfig) (out []manifest.BlockLimit) {
@@ -75,34 +71,4 @@ func (c *converter) blockLimits(service string, in *types.BlkioConfig) (out []ma
 		}
 	}
 	return out
-}
-
-var (
-	dockerRange = netip.MustParsePrefix("172.16.0.0/12")
-	dockerCIDR  = regexp.MustCompile(`\b172\.\d+\.\d+\.\d+/\d+\b`)
-	// taskRanges matches the ranges that contain the default task addresses.
-	taskRanges = regexp.MustCompile(`\b(10\.0\.0\.0/8|10\.21[01]\.\d+\.\d+/\d+|0\.0\.0\.0/0)\b`)
-)
-
-// noteDockerRanges warns about variables that expect other containers in Docker's default address ranges, as lists of
-// trusted proxies do. It prints no value, which may be secret.
-func (c *converter) noteDockerRanges(service string, env map[string]string) {
-	isUndeclared := func(text string) bool {
-		p, err := netip.ParsePrefix(text)
-		return err == nil && dockerRange.Contains(p.Addr()) && p.Bits() <= 16 && !c.declaresSubnet(p)
-	}
-	for _, name := range slices.Sorted(maps.Keys(env)) {
-		if slices.ContainsFunc(dockerCIDR.FindAllString(env[name], -1), isUndeclared) && !taskRanges.MatchString(env[name]) {
-			c.Report(manifest.Notice, "docker-range", service, "environment."+name,
-				"%s names one of Docker's address ranges, but tasks have addresses in 10.210.0.0/15 by default; "+
-					"add that range, or give the network a subnet under ipam.config", name)
-		}
-	}
-}
-
-func (c *converter) declaresSubnet(p netip.Prefix) bool {
-	return slices.ContainsFunc(c.Out.Networks, func(n manifest.Network) bool {
-		subnet, err := netip.ParsePrefix(n.Subnet)
-		return err == nil && subnet.Overlaps(p)
-	})
 }

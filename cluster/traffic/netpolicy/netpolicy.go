@@ -1,7 +1,7 @@
 // Package netpolicy explains network policy. It evaluates the deployed rules from the replicated
 // state and sends no packet. Package network enforces the same rules.
 //
-// It also has the commands that turn load balancing on and off.
+// It also has the commands that turn load balancing on and off, and reports trusted proxies that miss tasks.
 package netpolicy
 
 import (
@@ -24,7 +24,7 @@ func New(host feature.Host) feature.Feature {
 	handle := func(_ context.Context, r api.Reader, q api.ConnectionQuery) (api.ConnectionVerdict, error) {
 		return explain(host.View(), r.Sees, q)
 	}
-	return feature.Feature{Routes: []api.Route{api.ExplainConnection.Handle(handle)}}
+	return feature.Feature{Routes: []api.Route{api.ExplainConnection.Handle(handle)}, Notices: proxyNotices}
 }
 
 // explain evaluates every pair of tasks, because their rules differ during a rollout.
