@@ -136,8 +136,9 @@ func (o *options) complete() error {
 	return nil
 }
 
-// defaultPool is free of what Docker may use later. The first part is what people expect of a private network; where a host's routes cover all of 10.0.0.0/8, the others serve.
-var defaultPool = []string{"10.210.0.0/15", "172.16.0.0/16", "100.64.0.0/10"}
+// defaultPool begins with the part of 172.16.0.0/12 that Docker leaves unused, because lists of trusted proxies name that
+// range. Its upper half comes first: declared subnets are more often in the lower one.
+var defaultPool = []string{"172.16.128.0/17", "172.16.0.0/17", "10.210.0.0/15", "100.64.0.0/10"}
 
 // dataRoot is where the node keeps its volumes.
 func (o *options) dataRoot() string { return filepath.Join(o.dataDir, "data") }
@@ -249,7 +250,7 @@ func (o *options) validate() error {
 	}
 	for _, p := range o.pool {
 		if _, err := netip.ParsePrefix(p); err != nil {
-			return fmt.Errorf("--pool %s: must be a CIDR range such as 10.210.0.0/15", p)
+			return fmt.Errorf("--pool %s: must be a CIDR range such as 172.16.128.0/17", p)
 		}
 	}
 	if err := network.Forwarding(o.forwarding).Validate(); err != nil {

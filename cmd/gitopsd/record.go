@@ -17,6 +17,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/member/membership"
 	"github.com/gitopsd/gitopsd/cluster/network"
 	"github.com/gitopsd/gitopsd/cluster/store/seal"
+	"github.com/gitopsd/gitopsd/reconcile/network/address"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -82,7 +83,15 @@ func (o *options) record(v *state.View, nets *network.Manager, id string, n stat
 	if err != nil {
 		return cl.Value, n, err
 	}
+	if !known && slices.Equal(o.pool, defaultPool) {
+		cl.Value.VIPRange = address.FirstVIPRange(taken)
+	}
 	taken = append(taken, o.otherBlocks()...)
+	for _, e := range v.Networks.All() {
+		if p, err := netip.ParsePrefix(e.Value.Subnet); err == nil {
+			taken = append(taken, p)
+		}
+	}
 	for _, e := range v.Nodes.All() { // of a cluster that was restored
 		if p, err := netip.ParsePrefix(e.Value.Block); err == nil {
 			taken = append(taken, p)
@@ -131,9 +140,9 @@ func pickLastBlock(pool, taken []netip.Prefix, bits int) (netip.Prefix, error) {
 	}
 	// Bisect: move into the upper half of the enclosing range whenever that half has a free block.
 	for bit := pool[slices.IndexFunc(pool, block.Overlaps)].Bits(); bit < bits; bit++ {
-		address := block.Addr().As4()
-		address[bit/8] |= 0x80 >> (bit % 8)
-		upper := netip.PrefixFrom(netip.AddrFrom4(address), bit+1).Masked()
+		start := block.Addr().As4()
+		start[bit/8] |= 0x80 >> (bit % 8)
+		upper := netip.PrefixFrom(netip.AddrFrom4(start), bit+1).Masked()
 		if later, err := network.PickBlock([]netip.Prefix{upper}, taken, bits); err == nil {
 			block = later
 		}

@@ -133,7 +133,7 @@ func TestNodeFlags(t *testing.T) {
 		"--engine-label=ssd":        "ssd must be formatted as key=value",
 		"--generic-resource=gpu=0":  "--generic-resource gpu=0: must be a name and a positive count",
 		"--generic-resource=gpu=no": `parsing "no": invalid syntax`,
-		"--pool=here":               "--pool here: must be a CIDR range such as 10.210.0.0/15",
+		"--pool=here":               "--pool here: must be a CIDR range such as 172.16.128.0/17",
 		"--instance=Shop":           "must be 1 to 6 lowercase letters and digits",
 	} {
 		cmd := command("test")

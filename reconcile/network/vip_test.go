@@ -110,3 +110,24 @@ func TestOverlayFaultsNameLiveNodes(t *testing.T) {
 		t.Errorf("events: %v", events)
 	}
 }
+
+	"net/netip"
+	"github.com/gitopsd/gitopsd/reconcile/network/address"
+func TestDefaultVIPRange(t *testing.T) {
+	first := func(route string) string { return address.FirstVIPRange([]netip.Prefix{netip.MustParsePrefix(route)}) }
+	for name, c := range map[string]struct{ stored, block, addr, want string }{
+		"new cluster":                  {first("10.0.0.0/24"), "172.16.128.0/19", "10.0.0.1", "10.209."},
+		"the site uses 10.0.0.0/8":     {first("10.0.0.0/8"), "172.16.128.0/19", "10.0.0.1", "198.19."},
+		"a later node is in the range": {first("10.0.0.0/24"), "172.16.128.0/19", "10.209.0.1", "198.19."},
+		"earlier cluster":              {"", "10.210.0.0/19", "10.0.0.1", "10.209."},
+		"earlier one, second range":    {"", "172.16.0.0/19", "10.0.0.1", "198.19."},
+	} {
+		w := world.OneNode(t)
+		w.Put(state.Set("cluster", state.Cluster{VIPRange: c.stored}),
+			state.Set("n1", state.Node{Name: "n1", Block: c.block, Addr: c.addr, Platform: "linux/amd64", Format: state.Format}))
+		if deployShop(w, 0, "web"); !strings.HasPrefix(w.ShopVIP("web"), c.want) {
+			t.Errorf("%s: got %s", name, w.ShopVIP("web"))
+		}
+	}
+}
+

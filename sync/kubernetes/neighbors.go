@@ -19,6 +19,8 @@ var (
 	backupName = regexp.MustCompile(`(?i)velero|volsync|k8up|kopi|restic|kasten|stash\.|backup|snapshot`)
 	// podRange matches the pod networks of k3s and Flannel.
 	podRange = regexp.MustCompile(`\b10\.(42|244)\.0\.0/16\b`)
+	// taskRange matches the default pools, of new and of earlier clusters.
+	taskRange = regexp.MustCompile(`\b(172\.16|10\.210)\.`)
 )
 
 func isBackupKind(group, kind string) bool {
@@ -119,9 +121,9 @@ func (w *workload) notePodNetworks() {
 	}
 	for _, k := range w.StartOrder() {
 		for _, name := range slices.Sorted(maps.Keys(k.Env)) {
-			if podRange.MatchString(k.Env[name]) && !strings.Contains(k.Env[name], "10.210.") {
-				w.obj.top().notice("names a range of pod addresses in %s, but tasks have addresses in 10.210.0.0/15 "+
-					"by default; add that range", name)
+			if podRange.MatchString(k.Env[name]) && !taskRange.MatchString(k.Env[name]) {
+				w.obj.top().notice("names a range of pod addresses in %s, but tasks have addresses in the cluster's pool, "+
+					"which begins with 172.16.128.0/17 in a new cluster; add that range", name)
 			}
 		}
 	}

@@ -23,10 +23,10 @@ const (
 )
 
 var (
-	// privateVIPRange is next to firstDefaultPool. It is the default while all nodes have their blocks
-	// in that pool: otherwise the site probably uses 10.0.0.0/8 itself.
-	privateVIPRange  = netip.MustParsePrefix("10.209.0.0/16")
-	firstDefaultPool = netip.MustParsePrefix("10.210.0.0/15")
+	// privateVIPRange is the default. Unless the first node has stored it, that needs all blocks in formerPool: with
+	// another one, the site probably uses 10.0.0.0/8 itself.
+	privateVIPRange = netip.MustParsePrefix("10.209.0.0/16")
+	formerPool      = netip.MustParsePrefix("10.210.0.0/15")
 	// reservedVIPRanges are never routed on the Internet (RFC 2544).
 	reservedVIPRanges = []netip.Prefix{netip.MustParsePrefix("198.19.0.0/16"), netip.MustParsePrefix("198.18.0.0/16")}
 )
@@ -149,15 +149,24 @@ func (a *VIPAllocator) allocate(v *state.View, owner string) string {
 	return ""
 }
 
+// FirstVIPRange returns the [state.Cluster.VIPRange] of a new cluster whose first node has routes to these networks.
+func FirstVIPRange(hostNetworks []netip.Prefix) string {
+	if slices.ContainsFunc(hostNetworks, privateVIPRange.Overlaps) {
+		return ""
+	}
+	return privateVIPRange.String()
+}
+
 // vipRange returns the range for new virtual IPs. It is invalid if every default is in use.
 func vipRange(v *state.View) netip.Prefix {
 	cluster, _ := v.Clusters.Get("cluster")
-	if p, err := netip.ParsePrefix(cluster.Value.VIPRange); err == nil {
-		return p
+	stored, err := netip.ParsePrefix(cluster.Value.VIPRange)
+	if err == nil && stored != privateVIPRange { // the default yields to a later node or subnet
+		return stored
 	}
 	candidates := append([]netip.Prefix{privateVIPRange}, reservedVIPRanges...)
 	for _, n := range v.Nodes.All() {
-		if !overlapsCIDR(firstDefaultPool, n.Value.Block) {
+		if !stored.IsValid() && !overlapsCIDR(formerPool, n.Value.Block) {
 			candidates = reservedVIPRanges
 		}
 	}

@@ -1,4 +1,4 @@
-package decide_test
+package accept_test
 
 import (
 	"fmt"
@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/gitopsd/gitopsd/fixtures/kit/world"
 	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/network/proxylists"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -18,34 +19,34 @@ const (
 )
 
 // poolWorld is a cluster with the default pool, and one node with that block.
-func poolWorld(t *testing.T, block string) *world {
-	w := vipWorld(t)
-	w.put(state.Set("cluster", state.Cluster{Pool: []string{"172.16.128.0/17", "172.16.0.0/17", "10.210.0.0/15", "100.64.0.0/10"}}))
-	w.setBlock("n1", block)
+func poolWorld(t *testing.T, block string) *world.World {
+	w := world.OneNode(t)
+	w.Put(state.Set("cluster", state.Cluster{Pool: []string{"172.16.128.0/17", "172.16.0.0/17", "10.210.0.0/15", "100.64.0.0/10"}}))
+	setBlock(w, "n1", block)
 	return w
 }
 
-func (w *world) setBlock(node, block string) {
-	w.put(state.Set(node, state.Node{Name: node, Block: block, Platform: "linux/amd64", Format: state.Format}))
+func setBlock(w *world.World, node, block string) {
+	w.Put(state.Set(node, state.Node{Name: node, Block: block, Platform: "linux/amd64", Format: state.Format}))
 }
 
 // pushAndRest is like pushFiles, but the guards can read the mounted files, and the stacks are deployed.
-func (w *world) pushAndRest(commit string, files map[string]string, stored ...manifest.VariableSet) {
-	w.t.Helper()
-	in := accept.Intake{Source: "fleet", Bundle: w.renderFiles(commit, files, stored...), Compared: true}
+func pushAndRest(w *world.World, commit string, files map[string]string, stored ...manifest.VariableSet) {
+	w.T.Helper()
+	in := accept.Intake{Source: "fleet", Bundle: renderFiles(w, commit, files, stored...), Compared: true}
 	in.MountedFiles = func(m manifest.Mount) map[string]string { return map[string]string{m.Target: files["shop/"+m.Source]} }
-	w.propose(accept.Revision(w.view(), in))
-	if again := accept.Revision(w.view(), in); !again.Empty() {
-		w.t.Errorf("a second acceptance of %s changes something", commit)
+	w.Propose(accept.Revision(w.View(), in))
+	if again := accept.Revision(w.View(), in); !again.Empty() {
+		w.T.Errorf("a second acceptance of %s changes something", commit)
 	}
-	w.rest(func(*state.View) {})
+	w.Rest(func(*state.View) {})
 }
 
 // missingRanges returns what the error of a deployed stack would ask for.
-func (w *world) missingRanges(stack string) (missing string) {
-	for _, list := range w.view().Stacks.Ref(stack).Value.ProxyLists {
+func missingRanges(w *world.World, stack string) (missing string) {
+	for _, list := range w.View().Stacks.Ref(stack).Value.ProxyLists {
 		if !list.IsApproved {
-			missing += strings.Join(proxylists.Missing(w.view(), list), " ")
+			missing += strings.Join(proxylists.Missing(w.View(), list), " ")
 		}
 	}
 	return missing
@@ -90,26 +91,26 @@ func TestTrustedProxies(t *testing.T) {
 				push := func(commit, keys string) {
 					files := shopWith(keys)
 					files["shop/site.conf"] = c.file
-					w.pushAndRest(commit, files)
+					pushAndRest(w, commit, files)
 				}
 				if !isNew {
 					push("c1", "init: true")
 				}
 				push("c2", c.keys)
-				if held := w.heldStacks(); (held == heldForProxies) != (c.add != "") {
+				if held := heldStacks(w); (held == heldForProxies) != (c.add != "") {
 					t.Fatalf("held are %q", held)
 				}
 				if c.add != "" {
-					if got := w.view().Stacks.Ref("shop").Value.Wanted.Reasons[0].Message; !strings.Contains(got, "add "+c.add+" to the ") {
+					if got := w.View().Stacks.Ref("shop").Value.Wanted.Reasons[0].Message; !strings.Contains(got, "add "+c.add+" to the ") {
 						t.Errorf("the message is %q", got)
 					}
-					w.approveHold("shop")
+					approveHold(w, "shop")
 					push("c2", c.keys)
 				}
 				// The approval outlasts other changes, and the removal of the list.
 				for i, keys := range []string{"hostname: later, " + c.keys, "init: true", c.keys} {
 					push(fmt.Sprint("c", i+3), keys)
-					if got := w.heldStacks() + w.missingRanges("shop"); got != "" {
+					if got := heldStacks(w) + missingRanges(w, "shop"); got != "" {
 						t.Errorf("commit %d: %s", i+3, got)
 					}
 				}
@@ -123,13 +124,13 @@ func TestDeployedTrustedProxiesAreReportedAndNotHeld(t *testing.T) {
 	for name, afterUpgrade := range map[string]string{"same commit": keys, "with a change": "init: true, " + keys} {
 		t.Run(name, func(t *testing.T) {
 			w := poolWorld(t, formerBlock)
-			w.pushAndRest("c1", shopWith(keys))
-			w.approveHold("shop")
-			w.pushAndRest("c1", shopWith(keys))
-			e, _ := w.view().Stacks.Get("shop")
+			pushAndRest(w, "c1", shopWith(keys))
+			approveHold(w, "shop")
+			pushAndRest(w, "c1", shopWith(keys))
+			e, _ := w.View().Stacks.Get("shop")
 			e.Value.ProxyLists = nil // as an earlier release has left it
-			w.put(state.Put("shop", e.Version, e.Value))
-			tasks := w.shopTasks()
+			w.Put(state.Put("shop", e.Version, e.Value))
+			tasks := w.ShopTasks()
 
 			for i, step := range []struct{ keys, want string }{
 				{afterUpgrade, "10.210.0.0/15"},
@@ -137,11 +138,11 @@ func TestDeployedTrustedProxiesAreReportedAndNotHeld(t *testing.T) {
 				{trusting("172.16.0.0/12,10.210.0.0/15"), ""},
 				{keys, heldForProxies},
 			} {
-				w.pushAndRest(fmt.Sprint("c", i+2), shopWith(step.keys))
-				if got := w.heldStacks() + w.missingRanges("shop"); got != step.want {
+				pushAndRest(w, fmt.Sprint("c", i+2), shopWith(step.keys))
+				if got := heldStacks(w) + missingRanges(w, "shop"); got != step.want {
 					t.Errorf("step %d: got %q, want %q", i, got, step.want)
 				}
-				if i == 0 && step.keys == keys && !maps.Equal(tasks, w.shopTasks()) {
+				if i == 0 && step.keys == keys && !maps.Equal(tasks, w.ShopTasks()) {
 					t.Error("the upgrade has replaced a task")
 				}
 			}
@@ -151,13 +152,13 @@ func TestDeployedTrustedProxiesAreReportedAndNotHeld(t *testing.T) {
 
 func TestTrustedProxiesAndLaterNodes(t *testing.T) {
 	w := poolWorld(t, newBlock)
-	w.pushAndRest("c1", shopWith(trusting("172.16.0.0/12")))
+	pushAndRest(w, "c1", shopWith(trusting("172.16.0.0/12")))
 	for i, step := range []struct{ block, want string }{{"172.16.0.0/19", ""}, {formerBlock, "10.210.0.0/15"}} {
-		if w.setBlock(fmt.Sprint("n", i+2), step.block); w.missingRanges("shop") != step.want {
-			t.Errorf("with %s, missing are %q", step.block, w.missingRanges("shop"))
+		if setBlock(w, fmt.Sprint("n", i+2), step.block); missingRanges(w, "shop") != step.want {
+			t.Errorf("with %s, missing are %q", step.block, missingRanges(w, "shop"))
 		}
 	}
-	if w.pushAndRest("c2", shopWith("init: true, "+trusting("172.16.0.0/12"))); w.heldStacks() != "" {
+	if pushAndRest(w, "c2", shopWith("init: true, "+trusting("172.16.0.0/12"))); heldStacks(w) != "" {
 		t.Error("the next commit is held")
 	}
 }
@@ -165,11 +166,11 @@ func TestTrustedProxiesAndLaterNodes(t *testing.T) {
 func TestApprovedProxiesFollowARename(t *testing.T) {
 	w := poolWorld(t, newBlock)
 	files := shopWith(trusting("172.18.0.0/16"))
-	w.pushAndRest("c1", files)
-	w.approveHold("shop")
-	w.pushAndRest("c1", files)
-	w.pushAndRest("c2", map[string]string{"mall/compose.yaml": files["shop/compose.yaml"]})
-	if got := w.heldStacks() + w.missingRanges("mall"); got != "" {
+	pushAndRest(w, "c1", files)
+	approveHold(w, "shop")
+	pushAndRest(w, "c1", files)
+	pushAndRest(w, "c2", map[string]string{"mall/compose.yaml": files["shop/compose.yaml"]})
+	if got := heldStacks(w) + missingRanges(w, "mall"); got != "" {
 		t.Error(got)
 	}
 }
@@ -177,12 +178,12 @@ func TestApprovedProxiesFollowARename(t *testing.T) {
 func TestSealedTrustedProxies(t *testing.T) {
 	for value, want := range map[string]string{"172.18.0.0/16": heldForProxies, "172.16.0.0/12": ""} {
 		w := poolWorld(t, newBlock)
-		w.pushAndRest("c1", shopWith(trusting("${PROXIES}")), manifest.VariableSet{
+		pushAndRest(w, "c1", shopWith(trusting("${PROXIES}")), manifest.VariableSet{
 			VariableScope: manifest.VariableScope{Stack: "shop"}, Variables: []manifest.Variable{{Name: "PROXIES", Value: value}},
 		})
-		stored := manifest.Canonical(w.view().Stacks.Ref("shop").Value)
-		if w.heldStacks() != want || strings.Contains(string(stored), value) {
-			t.Errorf("%s: held are %q: %s", value, w.heldStacks(), stored)
+		stored := manifest.Canonical(w.View().Stacks.Ref("shop").Value)
+		if heldStacks(w) != want || strings.Contains(string(stored), value) {
+			t.Errorf("%s: held are %q: %s", value, heldStacks(w), stored)
 		}
 	}
 }
