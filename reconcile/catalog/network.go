@@ -41,6 +41,7 @@ const (
 	RoutePort                    = "route.port"
 	RouteProxy                   = "route.proxy"
 	RouteUnreachable             = "route.unreachable"
+	RouteUntrustedProxy          = "route.untrusted-proxy"
 	SiteAwaited                  = "site.awaited"
 	SiteCertificate              = "site.certificate"
 	SiteInvalidRule              = "site.invalid-rule"
@@ -88,6 +89,7 @@ var networkRows = map[string]Row{
 	RoutePort:                    {Alert: Usual, Fault: FaultChange, EndedBy: ByCommit},
 	RouteProxy:                   {Alert: Usual},
 	RouteUnreachable:             {Alert: Symptom},
+	RouteUntrustedProxy:          {Alert: Usual},
 	SiteAwaited:                  {Alert: Usual, Fault: FaultUnknown, EndedBy: ByItself, Class: ClassNoAnswer | ClassSite},
 	SiteCertificate:              {Alert: Urgent, Class: ClassSite},
 	SiteInvalidRule:              {Alert: Usual, Class: ClassSite},

@@ -3,6 +3,7 @@ package network_test
 import (
 	"fmt"
 	"maps"
+	"net/netip"
 	"slices"
 	"strings"
 	"testing"
@@ -10,6 +11,7 @@ import (
 	"github.com/gitopsd/gitopsd/fixtures/kit/world"
 	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
+	"github.com/gitopsd/gitopsd/reconcile/network/address"
 	"github.com/gitopsd/gitopsd/reconcile/operate"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
@@ -111,8 +113,6 @@ func TestOverlayFaultsNameLiveNodes(t *testing.T) {
 	}
 }
 
-	"net/netip"
-	"github.com/gitopsd/gitopsd/reconcile/network/address"
 func TestDefaultVIPRange(t *testing.T) {
 	first := func(route string) string { return address.FirstVIPRange([]netip.Prefix{netip.MustParsePrefix(route)}) }
 	for name, c := range map[string]struct{ stored, block, addr, want string }{
@@ -130,4 +130,3 @@ func TestDefaultVIPRange(t *testing.T) {
 		}
 	}
 }
-

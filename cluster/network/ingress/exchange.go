@@ -27,6 +27,7 @@ type exchange struct {
 
 	host, scheme string
 	peer, client netip.Addr
+	claimsHTTPS  bool  // the peer is private and untrusted, and says that it forwards an HTTPS request
 	site         *site // of an internal route
 	route        *route
 	identity     http.Header // set by authentication; a nil value removes the header

@@ -32,6 +32,8 @@ func (x *exchange) identifyClient() {
 	header, trusted := x.in.Header, x.config.TrustedProxies
 	isProxy := !x.config.ProxyProtocol && contains(trusted, x.peer)
 	if !isProxy && x.site == nil { // a task could send the headers to the service directly
+		isPrivate := x.peer.IsPrivate() || x.peer.IsLoopback()
+		x.claimsHTTPS = isPrivate && x.in.TLS == nil && header.Get("X-Forwarded-Proto") == "https"
 		for name := range header {
 			if isForwardingHeader(name) {
 				delete(header, name)

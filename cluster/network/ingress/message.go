@@ -45,6 +45,8 @@ type message struct {
 	InternalPort uint16 `json:",omitempty"`
 	Stats        Stats  `json:",omitzero"`
 
+	UntrustedProxy string `json:",omitempty"`
+
 	listeners listeners
 }
 

@@ -108,6 +108,9 @@ func (p *process) answer(control *net.UnixListener) error {
 			response.Error = err.Error()
 		}
 	}
+	if addr := p.proxy.untrustedProxy(); addr.IsValid() {
+		response.UntrustedProxy = addr.String()
+	}
 	response.Draining = p.proxy.draining.Load()
 	for socket, l := range p.listeners {
 		response.Sockets = append(response.Sockets, socket)

@@ -46,6 +46,7 @@ type Proxy struct {
 	connections atomic.Int64
 	draining    atomic.Bool
 	waiting     *waitingRoom
+	untrusted   atomic.Pointer[sighting]
 }
 
 // NewProxy returns a proxy without routes. It writes each access log line with one concurrent call.
@@ -101,7 +102,11 @@ func (p *Proxy) handle(w http.ResponseWriter, r *http.Request) {
 	if x.answerChallenge() || !x.selectRoute() || !x.passes((*exchange).admitClient) {
 		return
 	}
-	switch needsTLS := !x.route.Internal && x.route.TLS.Mode != manifest.TLSOff; {
+	needsTLS := !x.route.Internal && x.route.TLS.Mode != manifest.TLSOff
+	if needsTLS && x.claimsHTTPS {
+		x.admitUntrustedProxy()
+	}
+	switch {
 	case needsTLS && x.scheme != "https":
 		x.redirectToHTTPS()
 	case !x.passes((*exchange).checkPassword) || !x.passes((*exchange).checkForwardAuth):

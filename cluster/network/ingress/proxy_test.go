@@ -183,14 +183,41 @@ func TestMatching(t *testing.T) {
 func TestTrustedTunnelIsNotRedirected(t *testing.T) {
 	table := tableOf(manifest.Route{}, echo(t, "app"))
 	table.Routes[0].TLS.Mode = manifest.TLSInternal
+	table.Routes[0].AllowFrom = []string{"127.0.0.0/8"} // the tunnel would bring everyone in
 	r := newRig(t, table)
 	r.expect("308", "GET a.test/", "X-Forwarded-Proto", "https")
+	if got := r.untrustedProxy().String(); got != "127.0.0.1" {
+		t.Errorf("the untrusted proxy is %s", got)
+	}
 
 	trusting := *table
 	trusting.TrustedProxies = []netip.Prefix{netip.MustParsePrefix("127.0.0.1/32")}
 	r.update(&trusting)
 	r.expect("200 app", "GET a.test/", "X-Forwarded-Proto", "https")
 	r.expect("308", "GET a.test/", "X-Forwarded-Proto", "http")
+	if got := r.untrustedProxy(); got.IsValid() {
+		t.Errorf("%s is still reported", got)
+	}
+}
+
+func TestUntrustedTunnelDoesNotLoop(t *testing.T) {
+	table := tableOf(manifest.Route{}, echo(t, "app", "X-Forwarded-Proto", "X-Forwarded-For"))
+	table.Routes[0].TLS.Mode = manifest.TLSInternal
+	r := newRig(t, table)
+	r.expect("308", "GET a.test/")
+	public := httptest.NewRequest(http.MethodGet, "http://a.test/", nil) // from 192.0.2.1
+	public.Header.Set("X-Forwarded-Proto", "https")
+	response := httptest.NewRecorder()
+	if r.handle(response, public); response.Code != http.StatusPermanentRedirect || r.untrustedProxy().IsValid() {
+		t.Errorf("a public client gets %d, and the untrusted proxy is %s", response.Code, r.untrustedProxy())
+	}
+
+	r.expect("200 app / [https] [127.0.0.1]", "GET a.test/", "X-Forwarded-Proto", "https", "X-Forwarded-For", "192.0.2.9")
+	last := *r.untrusted.Load()
+	last.at -= untrustedMemory + time.Second
+	if r.untrusted.Store(&last); !last.peer.IsLoopback() || r.untrustedProxy().IsValid() {
+		t.Errorf("%s was seen, and %s is reported a day later", last.peer, r.untrustedProxy())
+	}
 }
 
 func TestForwardingHeaders(t *testing.T) {

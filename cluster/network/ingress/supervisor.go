@@ -42,6 +42,8 @@ type State struct {
 	InternalPort uint16           // 0 if there is no internal listener
 	Unbound      map[Socket]error // sockets that could not be opened
 	HadExited    bool             // the process that served was gone
+	// UntrustedProxy is a private address that forwards HTTPS requests over HTTP, and is no trusted proxy.
+	UntrustedProxy string
 }
 
 // instance is a running process with its latest response.
@@ -71,6 +73,7 @@ func (s *Supervisor) Apply(ctx context.Context, table *Table, sockets []Socket) 
 		}
 		state.Unbound, err = s.configure(ctx, current, all, table, sockets)
 		state.InternalPort = current.InternalPort
+		state.UntrustedProxy = current.UntrustedProxy
 		if err != nil {
 			return state, err
 		}

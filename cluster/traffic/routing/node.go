@@ -31,10 +31,12 @@ const checkInterval = 2 * time.Second
 type proxyStatus struct {
 	Error   string            `json:"error,omitempty"`
 	Unbound map[string]string `json:"unbound,omitempty"` // error by listen address
+	// UntrustedProxy is that of [ingress.State].
+	UntrustedProxy string `json:"untrustedProxy,omitempty"`
 }
 
 func (s proxyStatus) equal(other proxyStatus) bool {
-	return s.Error == other.Error && maps.Equal(s.Unbound, other.Unbound)
+	return s.Error == other.Error && s.UntrustedProxy == other.UntrustedProxy && maps.Equal(s.Unbound, other.Unbound)
 }
 
 // nodeLoop keeps one node's proxy up to date.
@@ -95,7 +97,7 @@ func (n *nodeLoop) apply(ctx context.Context, v *state.View, services []string) 
 	} else {
 		n.redirect(ctx, 0, nil)
 	}
-	status := proxyStatus{Unbound: map[string]string{}}
+	status := proxyStatus{Unbound: map[string]string{}, UntrustedProxy: result.UntrustedProxy}
 	if err = cmp.Or(err, n.secretsErr, n.uiErr); err != nil {
 		status.Error = clip.Bytes(err.Error(), maxMessage)
 	}
@@ -141,7 +143,7 @@ func (n *nodeLoop) redirect(ctx context.Context, port uint16, destinations []net
 
 // report records the status in the cluster. It returns true if nothing is left to retry.
 func (n *nodeLoop) report(ctx context.Context, status proxyStatus) bool {
-	isHealthy := status.equal(proxyStatus{})
+	isHealthy := status.Error == "" && len(status.Unbound) == 0
 	if ctx.Err() != nil {
 		return false
 	}
@@ -155,7 +157,7 @@ func (n *nodeLoop) report(ctx context.Context, status proxyStatus) bool {
 		return isHealthy && n.redirected != nil
 	}
 	change := records.Set(singleton, status)
-	if isHealthy {
+	if status.equal(proxyStatus{}) {
 		change = records.Delete(singleton, stored.Version)
 	}
 	ctx, cancel := context.WithTimeout(ctx, checkInterval)

@@ -100,6 +100,19 @@ func (w *world) setSecret(name, value string) {
 
 const day = 24 * time.Hour
 
+func TestUntrustedProxyIsReportedOnce(t *testing.T) {
+	w := newWorld(t, withRoutes(manifest.Route{Host: "a.test"}, manifest.Route{Host: "b.test"}))
+	w.settle("")
+	n := &nodeLoop{router: w.issuer.router}
+	n.report(t.Context(), proxyStatus{UntrustedProxy: "127.0.0.1"})
+	all := w.issuer.notices(w.View())
+	if len(all) != 1 || !strings.Contains(all[0].Message, "--trusted-proxies 127.0.0.1/32") || !n.isHealthy.Load() {
+		t.Errorf("healthy: %t; notices: %+v", n.isHealthy.Load(), all)
+	}
+	n.report(t.Context(), proxyStatus{})
+	w.settle("")
+}
+
 func TestCertificateFromTheFutureIsReplaced(t *testing.T) {
 	w := newWorld(t, withRoutes(manifest.Route{Host: "a.test"}))
 	w.settle("")

@@ -3,6 +3,7 @@ package routing
 import (
 	"context"
 	"fmt"
+	"net/netip"
 	"slices"
 	"strconv"
 	"strings"
@@ -49,6 +50,7 @@ func (r *router) describeRoutes(v *state.View) ([]api.RouteInfo, []api.Notice) {
 			d.proxies[node.Value.Name] = e.Value
 		}
 	}
+	d.checkUntrustedProxies()
 	all := routes.List(v, endpoints.Observer{}, new(routes.Index).Services(v))
 	d.names = certificateNames(v, httpsHosts(all, &d.settings), &d.settings)
 	if ui := (&manifest.Route{Host: d.settings.UIHost}); ui.Host != "" {
@@ -215,6 +217,25 @@ func (d *describer) checkProxies(info *api.RouteInfo, r routes.Route) {
 			}
 		}
 	}
+}
+
+// checkUntrustedProxies adds one warning for the proxies in front of the ingress that it does not trust.
+func (d *describer) checkUntrustedProxies() {
+	var found []string
+	for _, status := range d.proxies {
+		if addr, err := netip.ParseAddr(status.UntrustedProxy); err == nil {
+			found = append(found, netip.PrefixFrom(addr, addr.BitLen()).String())
+		}
+	}
+	if len(found) == 0 {
+		return
+	}
+	slices.Sort(found)
+	found = slices.Compact(found)
+	why := reasonf(catalog.RouteUntrustedProxy, "%s forwards HTTPS requests to the ingress, but is no trusted proxy, "+
+		"so its clients share one address, and routes with allowFrom or forwardAuth redirect them", state.ListSome(found))
+	d.notices = append(d.notices, api.Notice{Reason: why.Advise("if it is yours, run `gitopsctl ingress set --trusted-proxies %s`",
+		strings.Join(slices.Concat(d.settings.TrustedProxies, found), ","))})
 }
 
 func (d *describer) checkCertificate(info *api.RouteInfo) {
