@@ -52,12 +52,13 @@ func TestKeepDeployed(t *testing.T) {
 	}
 }
 
-func TestCorrectionsOfOtherFormatsKeepNoComposeStack(t *testing.T) {
-	for format, want := range map[string]string{"": "new", "kubernetes": "old"} {
+// Release 0.12.0 has reading 6, in which a mount lacked the names that differ only by case.
+func TestStacksOfReading6AreKept(t *testing.T) {
+	for format, want := range map[string]string{"": "old", "kubernetes": "old"} {
 		w := newSourceWorld(t)
 		deploysAsRendered(w, "c1", "env.A=old", nil)
 		source := w.View().Sources.Ref("fleet").Value
-		source.Reading = 1
+		source.Reading = 6
 		w.Put(state.Set("fleet", source))
 		in, err := scenario.Intake("fleet", "c1", "shop\n  web web:1 env.A=new")
 		if err != nil {

@@ -10,19 +10,17 @@ import (
 
 // Reading numbers the ways in which releases have rendered files. A release that renders the same files to other
 // services must raise it. See [state.Source.Reading].
-const Reading = 6
+const Reading = 7
 
-// InputsReading is the first reading that has recorded what each stack lacks.
-const InputsReading = 6
+// InputsReading is the first reading that has recorded each kind of input that a stack can lack.
+const InputsReading = 7
 
 // closedExposuresReading is the first reading in which private exposures need allowFrom.
 const closedExposuresReading = 1
 
-// composeReading is the last reading that changed what Compose files become. Later corrections, such as the order of
-// a service that writes to a repository mount, restart nothing and must apply without a commit. Reading 5 also
-// changed the stacks that use GITOPS_COMMIT, and reading 6 those with an unset $PWD as a default or with
-// a schedule, whose runs were retried.
-const composeReading = 1
+// composeReading is the last reading that changed what Compose files become. Reading 7 mounts names that differ only
+// by case, and shows a written file in the writable mounts of its directory.
+const composeReading = 7
 
 // KeepDeployed returns the bundle with the deployed version of each stack that only an upgrade of gitopsd would change.
 // isFirst says that no leader of this release is known to have rendered the source. A stack stays so until the commit
