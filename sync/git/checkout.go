@@ -47,7 +47,7 @@ type ProblemKind string
 const (
 	ProblemSymlink   ProblemKind = "symlink"   // absolute, leaving the tree, dangling or looping; not written
 	ProblemSubmodule ProblemKind = "submodule" // mode 160000; not written until it is fetched
-	ProblemCollision ProblemKind = "collision" // differs from another name only by case; neither is written
+	ProblemCollision ProblemKind = "collision" // differs from another name only by case; not on Linux, where both are written
 	ProblemLFS       ProblemKind = "lfs"       // a Git LFS pointer; written in place of the file
 	ProblemTooLarge  ProblemKind = "too-large" // over Limits.File; not written
 	ProblemName      ProblemKind = "name"      // control characters, a backslash, not UTF-8, too long; not written

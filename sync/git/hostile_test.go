@@ -115,10 +115,6 @@ func TestProblemEntries(t *testing.T) {
 		kind ProblemKind
 		text string
 	}{
-		"README":      {ProblemCollision, `the names "README" and "readme" differ only by case`},
-		"readme":      {ProblemCollision, `rename one`},
-		"ÄB":          {ProblemCollision, "differ only by case"},
-		"äb":          {ProblemCollision, "differ only by case"},
 		"back\\slash": {ProblemName, "contains a backslash"},
 		"bad?utf8":    {ProblemName, "is not valid UTF-8"},
 		"bell?":       {ProblemName, "contains a control character"},
@@ -148,7 +144,12 @@ func TestProblemEntries(t *testing.T) {
 		t.Errorf("no problem at %q", path)
 	}
 	got := readCheckout(t, c.Dir)
-	if len(got) != 5 || got["good"] != "x" || got["dir/f"] != "x" || got["dir/ok"] != "-> ../good" || got["dir/okchain"] != "-> ok" || got["lfs.bin"] == "" {
+	for _, name := range []string{"README", "readme", "ÄB", "äb"} {
+		if got[name] != "x" {
+			t.Errorf("%s is not on disk", name)
+		}
+	}
+	if len(got) != 9 || got["good"] != "x" || got["dir/f"] != "x" || got["dir/ok"] != "-> ../good" || got["dir/okchain"] != "-> ok" || got["lfs.bin"] == "" {
 		t.Errorf("on disk: %v", got)
 	}
 	// The same tree again, from the index, has the same problems; so has a next commit that shares the files.

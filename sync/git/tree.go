@@ -3,6 +3,7 @@ package git
 import (
 	"fmt"
 	"path"
+	"runtime"
 	"sort"
 	"strings"
 
@@ -10,6 +11,9 @@ import (
 
 	"github.com/gitopsd/gitopsd/sync/plain"
 )
+
+// mayFoldCase is set for a client on macOS or Windows, whose file system may take two names for one. Nodes run Linux.
+const mayFoldCase = runtime.GOOS != "linux"
 
 // entry is one file, directory or link of a commit.
 type entry struct {
@@ -148,9 +152,9 @@ func (t *treeLister) listDir(id plumbing.Hash, dir string, depth int) error {
 			t.out.addProblem(full, ProblemName, "the name "+why+"; rename it")
 			continue
 		}
-		if same := folded[foldName(e.name)]; len(same) > 1 {
+		if same := folded[foldName(e.name)]; len(same) > 1 && mayFoldCase {
 			t.out.addProblem(full, ProblemCollision,
-				fmt.Sprintf("the names %s differ only by case and collide on some file systems; rename one",
+				fmt.Sprintf("the names %s differ only by case and may collide on this machine; rename one",
 					quoteList(same)))
 			if err := t.add(entry{Path: full, Mode: e.mode, ID: e.id.String(), Absent: true}); err != nil {
 				return err

@@ -32,11 +32,9 @@ func (w *listing) walk(dir string) error {
 		return fmt.Errorf("list %s: %w", dir, WithoutPath(err))
 	}
 	types := make(map[string]fs.FileMode, len(list))
-	spellings := make(map[string]int, len(list))
 	names := make([]string, 0, len(list))
 	for _, e := range list {
 		types[e.Name()] = e.Type()
-		spellings[strings.ToLower(e.Name())]++
 		names = append(names, e.Name())
 	}
 	for name := range w.tree.links[dir] {
@@ -48,11 +46,9 @@ func (w *listing) walk(dir string) error {
 		name, kind := path.Join(dir, base), types[base]
 		switch {
 		case base == ".git", w.skip != nil && w.skip(name, kind.IsDir()):
-		// The next two occur only in a work tree. The checkout of its commit lacks such entries too.
+		// This occurs only in a work tree. The checkout of its commit lacks such entries too.
 		case !utf8.ValidString(base) || strings.ContainsRune(base, '\\') || strings.ContainsFunc(base, unicode.IsControl):
 			w.omit(ruleName, strconv.Quote(name), "the name has a backslash, a control character or invalid UTF-8; rename it")
-		case spellings[strings.ToLower(base)] > 1:
-			w.omit(ruleCollision, name, "another name differs from it only by case; rename one")
 		case kind.IsDir():
 			err = w.walk(name)
 		case kind&fs.ModeSymlink != 0:

@@ -13,7 +13,6 @@ import (
 
 // Rules of the entries that a checkout lacks.
 const (
-	ruleCollision = manifest.RuleTree + "collision"
 	ruleLFS       = manifest.RuleTree + "lfs"
 	ruleName      = manifest.RuleTree + "name"
 	ruleSubmodule = manifest.RuleTree + "submodule"
