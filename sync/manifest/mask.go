@@ -112,8 +112,8 @@ func (c Change) hide() Change {
 
 var (
 	urlPassword = regexp.MustCompile(`(://[^/:\s"]*:)[^/\s"]+@`)
-	// A user without a password in an HTTP URL is usually an access token.
-	urlToken    = regexp.MustCompile(`(?i)(https?://)[^/:@?#\s"]+@`)
+	// A user without a password in a URL is usually an access token, as in discord://TOKEN@ID.
+	urlToken    = regexp.MustCompile(`([\w+-]*://)[^/:@?#\s"]+@(sha256:)?`)
 	dsnPassword = regexp.MustCompile(`(\w:)[^\s"]+(@(?:tcp|unix)\()`)
 	// The path of a chat service's webhook is its credential.
 	webhookPath = regexp.MustCompile(
@@ -130,7 +130,7 @@ var (
 func MaskText(text string) string {
 	if strings.Contains(text, "@") {
 		text = urlPassword.ReplaceAllString(text, "${1}***@")
-		text = urlToken.ReplaceAllString(text, "${1}***@")
+		text = urlToken.ReplaceAllStringFunc(text, maskURLUser)
 		text = dsnPassword.ReplaceAllString(text, "${1}***${2}")
 	}
 	if strings.Contains(text, "https://") {
@@ -149,6 +149,15 @@ func MaskText(text string) string {
 		})
 	}
 	return text
+}
+
+// maskURLUser hides the user in a match of urlToken. SSH has no tokens, and a digest follows the name of an image.
+func maskURLUser(match string) string {
+	scheme, _, _ := strings.Cut(match, "://")
+	if strings.Contains(scheme, "ssh") || !strings.HasSuffix(match, "@") {
+		return match
+	}
+	return scheme + "://" + stars + "@"
 }
 
 // maskAssignments also looks inside values, as in addr=nas,password=VALUE. It masks to the end of the

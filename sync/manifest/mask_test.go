@@ -25,7 +25,9 @@ func TestSensitiveNames(t *testing.T) {
 func TestMaskTextInURLsAndOptions(t *testing.T) {
 	for text, want := range map[string]string{
 		"https://hunter2@example.com/a.git":    "https://***@example.com/a.git",
-		"amqp://a@example.com:hun@t:er@mq/":    "amqp://a@example.com:***@mq/",
+		"amqp://a@example.com:hun@t:er@mq/":    "amqp://***@example.com:***@mq/",
+		"discord://hunter2@1234":               "discord://***@1234",
+		"docker-image://alpine@sha256:12":      "docker-image://alpine@sha256:12",
 		"ssh://git@example.com:22/a.git":       "ssh://git@example.com:22/a.git",
 		"https://example.com/?a=b&token=hunte": "https://example.com/?a=b&token=***",
 		"root:hunter2@tcp(db:3306)/shop":       "root:***@tcp(db:3306)/shop",

@@ -109,8 +109,9 @@ func (r *reviewer) updatePlan(ctx context.Context, v *state.View, p *pull) error
 	}
 	var text strings.Builder
 	report.Markdown(&text, plan)
-	p.plan, p.planned, p.plannedBase = text.String(), p.Head, base
-	p.Stacks, p.Check, p.Summary = stacks, forge.Success, report.Headline(plan)
+	stored := storedValues(v, r.source)
+	p.plan, p.planned, p.plannedBase = stored.Redact(text.String()), p.Head, base
+	p.Stacks, p.Check, p.Summary = stacks, forge.Success, stored.Redact(report.Headline(plan))
 	p.hasSettings = hasSettings
 	p.dryRun = plan
 	p.Unknown = ""
@@ -189,6 +190,23 @@ func stepsByStack(preview api.Preview) map[string][]plan.Step {
 		}
 	}
 	return out
+}
+
+// minHiddenValue is the length from which a stored value is hidden. A shorter one, such as true or a port, would also hide
+// what a reviewer needs to see.
+const minHiddenValue = 8
+
+// storedValues hides the plain variables of a source. They are kept out of Git, so its readers may not know them.
+func storedValues(v *state.View, source string) (r manifest.Redactor) {
+	for _, e := range state.VariableListings.All(v) {
+		for _, variable := range e.Value.Variables {
+			if e.Value.Source == source && len(variable.Value) >= minHiddenValue {
+				r.Add(variable.Value)
+				r.Add(report.Escape(variable.Value))
+			}
+		}
+	}
+	return r
 }
 
 // revisionFlag matches the end of an approval that names a commit.

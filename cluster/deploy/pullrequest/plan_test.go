@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/api/report"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/cluster/control/sealedvalues"
@@ -53,5 +54,21 @@ func TestMergeDuringPlanningKeepsTheReviewedPlan(t *testing.T) {
 	}
 	if p.planKey == r.inputsOf(m.View(), p.dependsOn) {
 		t.Error("the next pass would not plan again")
+	}
+}
+
+func TestStoredValuesAreHidden(t *testing.T) {
+	set := manifest.VariableSet{VariableScope: manifest.VariableScope{Source: "apps"}, Variables: []manifest.Variable{
+		{Name: "TOPIC", Value: "my_private.topic", Plain: true}, {Name: "DEBUG", Value: "true", Plain: true},
+	}}
+	log := state.New()
+	entry, err := state.Encode(state.Command{Format: state.Format, Items: []state.Item{{state.VariableListings.Set("a", set)}}})
+	if err == nil {
+		_, err = log.Apply(1, 1, entry)
+	}
+	hidden := storedValues(log.View(), "apps")
+	got := hidden.Redact("privileged: true, my_private.topic, " + report.Escape("my_private.topic"))
+	if want := "privileged: true, ***, ***"; err != nil || got != want {
+		t.Errorf("got %q, want %q, error %v", got, want, err)
 	}
 }
