@@ -153,8 +153,9 @@ func (c *buildChain) add(in types.ServiceConfig, parents []string) bool {
 	}
 	b := c.buildOptions(in)
 	b.Timeout, b.Contexts = c.timeout, map[string]manifest.BuildContext{}
+	var absent []absentEnvFile
 	for _, name := range sortedKeys(in.Build.AdditionalContexts) {
-		b.Contexts[name] = c.additionalContext(in, in.Build.AdditionalContexts[name], parents)
+		b.Contexts[name] = c.additionalContext(in, name, parents, &absent)
 		if b.Contexts[name] == (manifest.BuildContext{}) {
 			return false
 		}
@@ -170,15 +171,22 @@ func (c *buildChain) add(in types.ServiceConfig, parents []string) bool {
 			file = lower
 		}
 	}
-	b.Context = c.hashContext(in.Name, dir, file+".dockerignore", path.Join(dir, ".dockerignore"))
-	if b.Context == "" || !c.readDockerfile(in, file, &b) {
+	b.Context = c.hashContext(in.Name, "", dir, &absent, file+".dockerignore", path.Join(dir, ".dockerignore"))
+	if b.Context == "" || !c.readDockerfile(in, file, &b, absent) {
 		return false
 	}
 	c.builds = append(c.builds, b)
 	return true
 }
 
-func (c *buildChain) readDockerfile(in types.ServiceConfig, file string, b *manifest.Build) bool {
+// absentEnvFile is a stored env file that a build context would have under Compose.
+type absentEnvFile struct {
+	file    string // in the repository
+	context string // the name of an additional context, or empty
+	name    string // in the context
+}
+
+func (c *buildChain) readDockerfile(in types.ServiceConfig, file string, b *manifest.Build, absent []absentEnvFile) bool {
 	pos, _ := c.Locate("services", in.Name, "build")
 	text := in.Build.DockerfileInline
 	if text == "" {
@@ -202,6 +210,13 @@ func (c *buildChain) readDockerfile(in types.ServiceConfig, file string, b *mani
 		c.converter.Add(manifest.Error, "dockerfile", pos, in.Name, "build of %s: %v", in.Name, bad)
 		return false
 	}
+	for _, f := range absent {
+		if parsed.MayRead(f.context, f.name) {
+			c.Lack(manifest.InputBuildEnv, f.file)
+			c.converter.Add(manifest.Warn, manifest.RuleEnvAbsent, pos, in.Name, "the build context lacks the values stored "+
+				"for %s; pass plain ones under build.args and others under build.secrets, or list the file in .dockerignore", f.file)
+		}
+	}
 	c.refuseBuiltNames(in.Name, "build", images...)
 	data := []byte(parsed.Text)
 	b.BaseImages, b.Dockerfile = images, checkout.Digest(data)
@@ -210,8 +225,11 @@ func (c *buildChain) readDockerfile(in types.ServiceConfig, file string, b *mani
 }
 
 // additionalContext returns the zero value after reporting an error.
-func (c *buildChain) additionalContext(in types.ServiceConfig, value string, parents []string) manifest.BuildContext {
+func (c *buildChain) additionalContext(
+	in types.ServiceConfig, context string, parents []string, absent *[]absentEnvFile,
+) manifest.BuildContext {
 	const key = "build.additional_contexts"
+	value := in.Build.AdditionalContexts[context]
 	if name, ok := strings.CutPrefix(value, types.ServicePrefix); ok {
 		if other := c.project.AllServices()[name]; other.Build == nil {
 			c.Refuse(in.Name, key, "%q is not a service with a build section; use docker-image:// for an image", name)
@@ -225,7 +243,7 @@ func (c *buildChain) additionalContext(in types.ServiceConfig, value string, par
 		}
 		c.Refuse(in.Name, key, "invalid image reference; use a value such as docker-image://alpine:3")
 	} else if dir, ok := c.contextDir(in.Name, key, value); ok {
-		return manifest.BuildContext{Digest: c.hashContext(in.Name, dir, path.Join(dir, ".dockerignore"))}
+		return manifest.BuildContext{Digest: c.hashContext(in.Name, context, dir, absent, path.Join(dir, ".dockerignore"))}
 	}
 	return manifest.BuildContext{}
 }
@@ -240,8 +258,8 @@ func (c *converter) contextDir(service, key, context string) (string, bool) {
 }
 
 // hashContext returns the digest of a context's listing, or "" after reporting an error. The first
-// of the ignore files that exists applies.
-func (c *converter) hashContext(service, dir string, ignoreFiles ...string) string {
+// of the ignore files that exists applies. It adds the context's stored env files to absent.
+func (c *converter) hashContext(service, context, dir string, absent *[]absentEnvFile, ignoreFiles ...string) string {
 	pos, _ := c.Locate("services", service, "build")
 	got, isIgnored, err := c.Tree.BuildContext(dir, ignoreFiles)
 	if err != nil {
@@ -252,9 +270,7 @@ func (c *converter) hashContext(service, dir string, ignoreFiles ...string) stri
 		c.Add(manifest.Warn, p.Rule, pos, service, "the build context lacks %s: %s", p.File, p.Message)
 	}
 	for _, file := range slices.DeleteFunc(c.storedFilesIn(dir), isIgnored) {
-		c.Lack(manifest.InputBuildEnv, file)
-		c.Add(manifest.Warn, manifest.RuleEnvAbsent, pos, service, "the build context lacks the values stored for %s; pass "+
-			"plain ones under build.args and others under build.secrets, or list the file in .dockerignore", file)
+		*absent = append(*absent, absentEnvFile{file, context, strings.TrimPrefix(file, dir+"/")})
 	}
 	if !c.Charge(diag.Weight{Bytes: len(got.Blobs)}, pos) {
 		return ""

@@ -97,6 +97,7 @@ func TestStoredEnvFileIsReportedWhereComposeShowsIt(t *testing.T) {
 		"ignored":              {"build: .", "", ".env*", "!env-file-absent"},
 		"directory ignored":    {"build: .", "app/web.env", "app", "!env-file-absent"},
 		"exception":            {"build: .", "app/web.env", "app\n!**/*.env", inContext},
+		"never copied":         {`build: {dockerfile_inline: "FROM a:1\nCOPY app /"}`, "", "", "!env-file-absent"},
 		"outside the context":  {"build: app", "", "", "!env-file-absent"},
 		"mounted directory":    {"image: a, volumes: ['./app:/app']", "app/web.env", "", inMount + " app/web.env"},
 		"mounted file":         {"image: a, volumes: ['./.env:/app']", "", "", inMount + " .env"},
@@ -105,7 +106,7 @@ func TestStoredEnvFileIsReportedWhereComposeShowsIt(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			files := map[string]string{
 				"compose.yaml": "services: {web: {" + c.service + "}}", ".dockerignore": c.ignore,
-				"Dockerfile": "FROM a:1", "app/Dockerfile": "FROM a:1",
+				"Dockerfile": "FROM a:1\nCOPY . /", "app/Dockerfile": "FROM a:1\nCOPY . /\nCOPY --from=all . /",
 			}
 			b := expectSealed(t, withValues(t, files, storedSet("shop", c.stored, "URL=public", "KEY=canary")), c.want)
 			if manifest.HasErrors(b.Problems) {
