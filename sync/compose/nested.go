@@ -108,10 +108,9 @@ func (c *converter) nestedMount(k *manifest.Container, parent manifest.Mount, w 
 	m.Target = path.Join(parent.Target, strings.TrimPrefix(w.name, dir+"/"))
 	m.ReadOnly = parent.ReadOnly
 	m.Relabel = parent.Relabel
-	// A seed is a data directory that contains the others. A writable file stays apart, which `status` reports, because
-	// a program could not replace it if it were a mount point.
+	// A seed is a data directory that contains the others. A work copy stays apart from a writable one.
 	isShownAnyway := parent.Seed && !m.Checkout
-	staysApart := m.Checkout && !parent.ReadOnly && (!m.Dir || parent.Seed)
+	staysApart := m.Checkout && !parent.ReadOnly && parent.Seed
 	isCovered := slices.ContainsFunc(k.AllMounts(), func(o manifest.Mount) bool {
 		return len(o.Target) > len(parent.Target) && manifest.IsWithin(m.Target, o.Target) && !o.Checkout || o.Target == m.Target
 	})
