@@ -1,6 +1,8 @@
 package api
 
 import (
+	"encoding/base64"
+	"path"
 	"regexp"
 	"strings"
 	"unicode"
@@ -76,6 +78,7 @@ const (
 
 var (
 	variableName  = regexp.MustCompile(`^[\pL\pN_.\[\]-]+$`)
+	fileOwner     = regexp.MustCompile(`^(\d{1,10}:\d{1,10}|:)$`)
 	variableOwner = regexp.MustCompile(`^([A-Za-z0-9][\w.-]*)?$`)
 )
 
@@ -91,13 +94,36 @@ func validateVariableScope(s manifest.VariableScope) error {
 	if len(s.Node) > maxVariableName || strings.ContainsFunc(s.Node, unicode.IsControl) {
 		return Invalidf("invalid node name %q; use the name that `gitopsctl node ls` shows", clip.Marked(s.Node, 100))
 	}
+	isOfOneStack := s.Stack != "" && !s.Preview
+	if isRelative := s.File == path.Clean(s.File) && !path.IsAbs(s.File); s.Mounted && (!isOfOneStack || !isRelative) {
+		return Invalidf("a stored file needs --stack, and a path relative to the stack's directory")
+	}
 	if len(s.File) > maxVariableFile || strings.ContainsFunc(s.File, unicode.IsControl) {
 		return Invalidf("invalid env_file path; use at most %d printable characters", maxVariableFile)
 	}
 	return nil
 }
 
+func validateStoredFile(set manifest.VariableSet) error {
+	if len(set.Variables) != 1 || set.Variables[0].Name != manifest.StoredFileName(set.File) {
+		return Invalidf("a stored file is one variable that is named after its path")
+	}
+	v := set.Variables[0]
+	content, err := base64.StdEncoding.DecodeString(v.Value)
+	isExposed := v.Plain && v.Value != ""
+	if err != nil || len(content) > manifest.MaxSecret || isExposed {
+		return Invalidf("a stored file must be sealed, in base64, and have at most %s", manifest.Bytes(manifest.MaxSecret))
+	}
+	if v.Mode == 0 || v.Mode > 0o777 || !fileOwner.MatchString(v.UID+":"+v.GID) {
+		return Invalidf("a stored file needs permission bits, and numbers or nothing as its owner")
+	}
+	return validateVariableScope(set.VariableScope)
+}
+
 func validateVariables(_ Operation, set manifest.VariableSet) error {
+	if set.Mounted {
+		return validateStoredFile(set)
+	}
 	for i, v := range set.Variables {
 		if len(v.Name) > maxVariableName || !variableName.MatchString(v.Name) { // not quoted: it may be a value
 			return Invalidf("variable %d has an invalid name; use at most %d letters, digits, ., - and _",

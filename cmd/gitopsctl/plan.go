@@ -146,7 +146,7 @@ func (c *cli) preview(ctx context.Context, o planOptions) (api.Preview, error) {
 	if err != nil {
 		return api.Preview{}, err
 	}
-	b.Problems = append(b.Problems, c.ignoredProblems(ctx, o.render, b)...)
+	b.Problems = append(b.Problems, c.ignoredProblems(ctx, o.render)...)
 	return c.daemon().PlanBundle(ctx, b)
 }
 

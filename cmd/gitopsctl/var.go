@@ -21,8 +21,9 @@ import (
 
 func (c *cli) varCmd() *cobra.Command {
 	return parent("var", "Manage variables that are kept outside Git",
-		`Store variables for ${NAME} and for env files that Git ignores, per stack, node or source. Values
-are sealed like secrets. A change replaces only the tasks that use it.`,
+		`Store variables for ${NAME} and for env files that Git ignores, per stack, node or source, and the
+ignored files that services mount. Values are sealed like secrets. A change replaces only the tasks
+that use it.`,
 		c.varSetCmd(), c.varImportCmd(), c.varListCmd(), c.varRemoveCmd(), c.varRevertCmd())
 }
 
@@ -90,9 +91,10 @@ func (c *cli) varImportCmd() *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
 		Use:   "import DIRECTORY | FILE",
-		Short: "Import variables from the env files of a checkout, or from one file",
-		Long: `With the DIRECTORY of a source in a checkout, store the env files that its stacks use and Git ignores.
-A variable is in clear text only if a field needs that. Replacing a value needs a confirmation.
+		Short: "Store the ignored files of a checkout, or the variables of one file",
+		Long: `With the DIRECTORY of a source in a checkout, store what its stacks use and Git ignores: env files,
+and mounted files of up to 64 KiB. Data directories are never read. A variable is in clear text only
+if a field needs that. Replacing a value needs a confirmation.
 After git mv, this also stores the new paths of the data that adopt has left in the checkout.
 
 With a FILE, set all its variables in one step; - is standard input. Other stored variables
@@ -141,7 +143,7 @@ func (c *cli) keepUnchangedPlain(ctx context.Context, set *manifest.VariableSet)
 	envFile := func(s manifest.VariableScope) string { return path.Clean(cmp.Or(s.File, ".env")) }
 	var kept []string
 	for _, stored := range info.Sets {
-		if stored.Owner() != set.Owner() || stored.Preview != set.Preview || envFile(stored.VariableScope) != envFile(set.VariableScope) {
+		if stored.Mounted || stored.Owner() != set.Owner() || stored.Preview != set.Preview || envFile(stored.VariableScope) != envFile(set.VariableScope) {
 			continue
 		}
 		for i, v := range set.Variables {
@@ -194,13 +196,21 @@ func (c *cli) varRemoveCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "rm NAME...", Aliases: []string{"remove"}, Short: "Remove stored variables",
 		Long: `Remove variables. A stack that uses one without a default then waits for an approval. It fails if the
-variable is required by ${NAME:?} or by strictVariables in gitops.yaml.
+variable is required by ${NAME:?} or by strictVariables in gitops.yaml. For a stored file, give its path
+from the stack's directory, as "gitopsctl var ls" shows it.
 
 Exit codes: 0 success, 2 error.`,
 		Example: "  gitopsctl var rm --stack shop OLD_TOKEN\n  gitopsctl var rm --stack shop --env-file db.env --all",
 		Args:    cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			removal.Names = args
+			if slices.ContainsFunc(args, func(name string) bool { return strings.Contains(name, "/") }) {
+				if len(args) > 1 {
+					return errors.New("remove one stored file at a time")
+				}
+				removal.File, removal.Mounted = path.Clean(args[0]), true
+				removal.Names = []string{manifest.StoredFileName(removal.File)}
+			}
 			return c.operate(cmd.Context(), api.RemoveVariables.With(api.Operation{}, removal))
 		},
 	}

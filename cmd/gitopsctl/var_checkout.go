@@ -19,7 +19,7 @@ func isDirectory(name string) bool {
 	return err == nil && info.IsDir()
 }
 
-// importCheckout stores what differs in the ignored env files of a checkout, for all stacks or for one.
+// importCheckout stores what differs in the ignored env files and mounted files of a checkout, for all stacks or for one.
 func (c *cli) importCheckout(ctx context.Context, o renderOptions, stack string, yes bool) error {
 	changes, err := c.findEnvChanges(ctx, o)
 	if err != nil {
@@ -41,7 +41,7 @@ func (c *cli) importCheckout(ctx context.Context, o renderOptions, stack string,
 	}
 	changes = slices.DeleteFunc(changes, func(change ignored.Change) bool { return len(change.Variables) == 0 })
 	if len(changes) == 0 {
-		c.note("nothing to store: no stack here uses an ignored env file that has other values")
+		c.note("nothing to store: no stack here uses an ignored file that differs from the stored one")
 	} else if !c.structured() {
 		c.writeTable(t)
 	}

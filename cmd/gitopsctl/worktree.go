@@ -110,7 +110,7 @@ func (c *cli) checkout(ctx context.Context, o renderOptions) (ignored.Checkout, 
 }
 
 // ignoredProblems says where the ignored files of a checkout differ from what the cluster has. Only an admin may know.
-func (c *cli) ignoredProblems(ctx context.Context, o renderOptions, b *manifest.Bundle) (problems []manifest.Problem) {
+func (c *cli) ignoredProblems(ctx context.Context, o renderOptions) (problems []manifest.Problem) {
 	checkout, err := c.checkout(ctx, o)
 	if err != nil || len(checkout.Options.Ignored) == 0 {
 		return nil
@@ -124,9 +124,6 @@ func (c *cli) ignoredProblems(ctx context.Context, o renderOptions, b *manifest.
 	}
 	for _, change := range changes {
 		problems = append(problems, change.Problem())
-	}
-	for i := range b.Stacks {
-		problems = append(problems, checkout.MountProblems(ctx, &b.Stacks[i])...)
 	}
 	return problems
 }

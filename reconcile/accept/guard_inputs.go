@@ -23,10 +23,11 @@ var inputAdvice = []struct {
 	{manifest.InputVariable, catalog.InputMissing, "no value is stored for %s, so a service would get an empty one: " +
 		"run `gitopsctl var import .` in the checkout, or write ${NAME:-} for an optional variable and $$ for a literal $"},
 	{manifest.InputFile, catalog.InputMissing, "the commit lacks %s, so a service would get an empty directory in its " +
-		"place: commit it, with SOPS if it has secrets, or use an external config or a host path; " +
+		"place: commit it, or if Git ignores it, run `gitopsctl var import .` in the checkout; " +
 		"a trailing slash marks a directory"},
 	{manifest.InputDirectory, catalog.DataSourceMissing, "a read-only mount would be empty, because the commit has no " +
-		"files at %s: correct the mount's path, commit the files, or use a host path"},
+		"files at %s: correct the mount's path, commit the files, or if Git ignores them, " +
+		"run `gitopsctl var import .` in the checkout"},
 	{manifest.InputBuildEnv, catalog.InputMissing, "a build would lack %s, whose values are stored outside Git: " +
 		"pass them under build.args or build.secrets, and list the file in .dockerignore"},
 	{manifest.InputPlugin, catalog.InputMissing, "the volume driver %s is not enabled, so a service would get a local " +

@@ -29,7 +29,8 @@ const OldestPeerFormat = 15
 
 // Each of these is the first log format with what its comment names.
 const (
-	ProxiesFormat = 16 // [Stack.ProxyLists]
+	ProxiesFormat     = 16 // [Stack.ProxyLists]
+	StoredFilesFormat = 16 // [manifest.VariableScope.Mounted]
 )
 
 // A node also runs under an older leader, so its worker and its status still ask for these formats. Each is the first

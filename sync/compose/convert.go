@@ -95,8 +95,10 @@ func (c *converter) convertStack() bool {
 		SecretFile: func(key string) (string, bool) { return c.Tree.Rel(c.project.Secrets[key].File) },
 	}
 	sealer.Seal()
-	c.markWorkCopies() // after Finish, like the next six, so that an upgrade does not run the hooks again
+	c.markWorkCopies() // after Finish, like the next steps, so that an upgrade does not run the hooks again
 	c.nestWrittenPaths()
+	c.recordFilledPaths()
+	c.supplyFiles(&sealer)
 	c.runJobsOnce()
 	c.applyDefaultOrder()
 	c.ApplyDefaultBackup()
@@ -104,7 +106,6 @@ func (c *converter) convertStack() bool {
 	c.bridgePools()
 	c.CheckRouteSecrets()
 	c.noteUnawaitedMigrations()
-	c.recordFilledPaths()
 	return true
 }
 

@@ -289,7 +289,8 @@ func (c *converter) bind(in types.ServiceConfig, v types.ServiceVolumeConfig, m 
 	}
 	got, err := c.Tree.Content(name)
 	for _, file := range c.storedFilesIn(name) {
-		if err == nil || file == name { // a data directory may have its own copy
+		_, isStoredAsFile := c.Files[name]
+		if err == nil || file == name && !isStoredAsFile { // a data directory may have its own copy
 			c.Add(manifest.Warn, manifest.RuleEnvAbsent, pos, in.Name, "the mount at %s lacks the values stored for %s; "+
 				"a program gets them only as variables, through env_file or environment", m.Target, file)
 		}
@@ -390,7 +391,8 @@ func (c *converter) data(in types.ServiceConfig, m manifest.Mount, name string, 
 	}
 	isLikeFile := slices.Contains(configEndings, path.Ext(name)) || slices.Contains(configEndings, path.Ext(m.Target))
 	inRepository := path.Join(c.plan.Dir, name)
-	if _, absent := c.Tree.Stat(inRepository); isLikeFile && absent != nil && !c.dirs[inRepository] {
+	_, isStored := c.Files[inRepository]
+	if _, absent := c.Tree.Stat(inRepository); isLikeFile && absent != nil && !c.dirs[inRepository] && !isStored {
 		c.Lack(manifest.InputFile, kept(name))
 		if !c.Tree.IsIgnoredByGit(inRepository) { // after an adoption, the node may have an ignored one
 			c.Add(manifest.Notice, "data-like-file", pos, in.Name,

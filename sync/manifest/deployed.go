@@ -31,6 +31,11 @@ type DeployedStack struct {
 	Installs map[string]string `json:"installs,omitempty"`
 	// Claims is [Stack.Claims] of the applied release.
 	Claims map[string]Claim `json:"claims,omitempty"`
+	// DataPaths lists the sources of the data mounts of the applied release.
+	DataPaths []string `json:"dataPaths,omitempty"`
+	// Ciphertext identifies the SOPS files that its mounted directories have in encrypted form: by the names of its
+	// [InputSOPSKey] and [InputPlaintext], or by the digest of their directory.
+	Ciphertext []string `json:"ciphertext,omitempty"`
 	// Volumes has the named volumes of an applied release that recorded no claims, and whether each is the stack's own.
 	Volumes map[string]bool `json:"volumes,omitempty"`
 }

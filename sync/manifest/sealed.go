@@ -20,6 +20,8 @@ type VariableScope struct {
 	// stack to the source's path. Empty means .env, which is also used for interpolation.
 	File    string `json:"file,omitempty"`
 	Preview bool   `json:"preview,omitzero"` // for the previews of pull requests only
+	// Mounted is set if the scope holds File itself, for the stack's mounts; see [NewStoredFile].
+	Mounted bool `json:"mounted,omitzero" since:"16"`
 }
 
 // Owner identifies the stack or node of the scope within its source. It is empty for the whole source.
@@ -44,6 +46,10 @@ type Variable struct {
 	Plain bool `json:"plain,omitzero"`
 	// JSON is set if a secret store has the value as a Boolean, a number, a list or an object.
 	JSON bool `json:"json,omitzero"`
+	// Mode has the permission bits of a stored file. UID and GID are its owner, if others may not read it.
+	Mode uint32 `json:"mode,omitzero" since:"16"`
+	UID  string `json:"uid,omitempty" since:"16"`
+	GID  string `json:"gid,omitempty" since:"16"`
 }
 
 // ProjectSettings are the variables that configure a Compose project itself.

@@ -22,4 +22,7 @@ type SecretUse struct {
 	UID    string `json:"uid,omitempty"`
 	GID    string `json:"gid,omitempty"`
 	Mode   uint32 `json:"mode,omitzero"` // permission bits; 0 = 0444
+	// CopyInto is the target of a mount that a program can write to. The node then puts the value into that mount's data
+	// as the file Target, instead of mounting it.
+	CopyInto string `json:"copyInto,omitempty" since:"16"`
 }

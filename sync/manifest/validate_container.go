@@ -40,7 +40,7 @@ func (v *validator) checkContainer(s *Service, c *Container) {
 			v.report("mount-target", s.Name, at,
 				"secret target %q must be a name or an absolute path without ..", u.Target)
 		}
-		if secrets[u.Target] || targets[u.Target] {
+		if isTaken := targets[u.Target] && u.CopyInto != u.Target; secrets[u.Target] || isTaken {
 			v.report("mount-twice", s.Name, at, "two mounts have the target %s; remove one of them", u.Target)
 		}
 		secrets[u.Target] = true

@@ -33,7 +33,18 @@ type StackSurvey struct {
 
 	// SecretFiles has the repository path of each secret's ignored file, by the secret's name.
 	SecretFiles map[string]string
+
+	// Mounts lists the repository paths that its services mount, and NamedFiles the absent files in them that a
+	// .gitignore names.
+	Mounts     []MountedPath
+	NamedFiles []string
+	// DataPaths and EnvFiles are of all stacks: the writable mounts without committed files, and the files that are
+	// read for variables.
+	DataPaths, EnvFiles []string
 }
+
+// MountedPath is a path of the repository that a service mounts.
+type MountedPath = stackvalues.MountedPath
 
 // MissingVariable is a variable that has neither a value nor a default.
 type MissingVariable struct {
@@ -71,9 +82,19 @@ func Survey(ctx context.Context, o Options) ([]StackSurvey, []manifest.Problem, 
 			all.Stacks = append(all.Stacks, *r.Stack)
 		}
 	}
+	var dataPaths, envFiles []string
+	for _, r := range kept {
+		envFiles = append(envFiles, r.Survey.EnvFiles...)
+		for _, m := range r.Survey.Mounts {
+			if m.IsWritable && !m.IsCommitted {
+				dataPaths = append(dataPaths, m.Path)
+			}
+		}
+	}
 	var out []StackSurvey
 	for _, r := range kept {
 		s := *r.Survey
+		s.DataPaths, s.EnvFiles = dataPaths, envFiles
 		s.Problems = l.filterProblems(&all, slices.Clone(s.Problems))
 		if p, ok := duplicates[r]; ok {
 			s.Stack, s.Problems = nil, append(s.Problems, p)
@@ -154,6 +175,7 @@ func exampleValue(reader Reader, variable, field string, n int) string {
 func (s *StackSurvey) finish(r *Rendering, needs *stackvalues.Needs) {
 	r.Survey, s.Stack, s.Problems = s, r.Stack, r.Problems
 	s.SecretFiles = needs.SecretFiles
+	s.Mounts, s.NamedFiles, s.EnvFiles = needs.Mounts, needs.NamedFiles, needs.EnvFiles
 	for i := range s.Missing {
 		s.Missing[i].Plain = needs.Fields[s.Missing[i].Name] != ""
 	}

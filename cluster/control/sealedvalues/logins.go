@@ -46,7 +46,7 @@ func (store *Store) SealJSON(name string, value any) (state.Secret, error) {
 		return state.Secret{}, err
 	}
 	defer clear(b)
-	sealed, err := seal.Seal(name, b, store.Recipients(name))
+	sealed, err := seal.Document(name, b, store.Recipients(name))
 	sealed.SetAt = store.setTime()
 	return sealed, err
 }

@@ -21,7 +21,11 @@ const (
 
 // VariablesName returns the name of the secret that holds the [manifest.VariableSet] of a scope.
 func VariablesName(scope manifest.VariableScope) string {
-	return variablesOf(scope.Source, scope.Preview) + scope.Owner() + "/" + scope.File
+	file := scope.File
+	if scope.Mounted { // an env file may have the same path
+		file = "./" + file
+	}
+	return variablesOf(scope.Source, scope.Preview) + scope.Owner() + "/" + file
 }
 
 func variablesOf(source string, preview bool) string {
@@ -134,6 +138,7 @@ func DeployedStacks(v *state.View, source string) (out []manifest.DeployedStack)
 		if st := &e.Value; st.Source == source && st.Applied != nil && !st.Removing {
 			d := manifest.DeployedStack{Name: name, Dir: st.Dir, Ignores: ignoredSettings(v, st)}
 			addRelease(v, &d, st.Applied.Release, true)
+			d.DataPaths = dataPaths(v, st.Applied.Release)
 			d.Built = fallbackBuilds(v, st.Applied.Release)
 			if d.Workloads != nil && compat.PredatesReading(v, st) {
 				d.Open = openEntrances(v, st.Applied.Release)
@@ -150,6 +155,23 @@ func DeployedStacks(v *state.View, source string) (out []manifest.DeployedStack)
 		}
 	}
 	return out
+}
+
+// dataPaths returns the sorted sources of a release's data mounts.
+func dataPaths(v *state.View, release string) (sources []string) {
+	rel, _ := v.Releases.Get(release)
+	for _, hash := range rel.Value.Services {
+		containers := v.ServiceSpec(hash).Containers
+		for i := range containers {
+			for _, m := range containers[i].Mounts {
+				if m.Kind == manifest.MountData {
+					sources = append(sources, m.Source)
+				}
+			}
+		}
+	}
+	slices.Sort(sources)
+	return slices.Compact(sources)
 }
 
 // openEntrances lists the hosts and the published ports of a release.

@@ -57,6 +57,9 @@ func variablesByStandIn(sets []manifest.VariableSet, stack *manifest.Stack) mani
 	for _, set := range sets {
 		if set.AppliesTo(stack.Name, stack.Node) || set.From != "" { // stacks with the same reference share its values
 			for _, variable := range set.Variables {
+				if set.Mounted {
+					variable.Value = string(variable.FileContent())
+				}
 				out[api.StandIn(set, variable.Name)] = variable.Value
 			}
 		}

@@ -25,7 +25,8 @@ func (c Drifts) fileDrift(v *state.View, stack string) (out []api.TaskDrift) {
 		for _, f := range c.Worker.MountedFiles(v, t) {
 			key := [2]string{f.Path, f.Mount.Source}
 			if _, known := diffs[key]; !known {
-				edits, err := filediff.Edits(c.Blobs, f.Path, f.Mount)
+				secrets := v.ServiceSpec(t.Spec).Container(f.Container).Secrets
+				edits, err := filediff.Edits(c.Blobs, f.Path, f.Mount, secrets)
 				if err != nil {
 					out = append(out, uncheckedTasks(v, []state.Task{*t}, fmt.Errorf("the mount at %s: %w", f.Mount.Target, err))...)
 					continue

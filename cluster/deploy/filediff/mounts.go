@@ -127,10 +127,15 @@ func (open Opener) entries(digest string) (map[string]manifest.ListingEntry, err
 }
 
 // Edits returns the diff from the files of a mount on this node, at source, to their content in Git. It is empty if
-// they are equal.
-func Edits(blobs *blob.Store, source string, m manifest.Mount) (string, error) {
+// they are equal. It leaves out the files that the container gets from the cluster instead.
+func Edits(blobs *blob.Store, source string, m manifest.Mount, secrets []manifest.SecretUse) (string, error) {
 	edits, err := blobs.Edits(source, m.Digest, m.Dir)
 	edits = slices.DeleteFunc(edits, func(e blob.Edit) bool { return m.Seed && e.Digest == "" }) // the program's own files
+	edits = slices.DeleteFunc(edits, func(e blob.Edit) bool {
+		return slices.ContainsFunc(secrets, func(use manifest.SecretUse) bool {
+			return use.CopyInto == m.Target && use.Target == path.Join(m.Target, e.Path)
+		})
+	})
 	dir, file := source, ""
 	if !m.Dir {
 		dir, file = filepath.Split(source)

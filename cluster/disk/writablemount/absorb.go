@@ -33,6 +33,7 @@ func (c *workCopy) absorb(old *workCopy) error {
 			}
 		}
 	}
+	c.takeStoredValues(old, from)
 	if err := c.takeMountPoints(old, from); err != nil {
 		return err
 	}
@@ -54,6 +55,20 @@ func (c *workCopy) absorb(old *workCopy) error {
 	return old.remove()
 }
 
+// takeStoredValues notes which values the written files of an old copy began as, so that a later one replaces them.
+func (c *workCopy) takeStoredValues(old *workCopy, from *os.Root) {
+	for name, was := range old.Stored {
+		_, isKnown := c.origin(name)
+		if isKnown || was.matches(from, name) || isBlank(from, name) {
+			continue
+		}
+		if c.Stored == nil {
+			c.Stored = map[string]entry{}
+		}
+		c.Stored[name] = was
+	}
+}
+
 // takeMountPoints keeps the empty files that the runtime created in an old copy from counting as writes in c.
 func (c *workCopy) takeMountPoints(old *workCopy, from *os.Root) error {
 	err := walk(from, ".", func(name string, d fs.DirEntry) error {
@@ -70,7 +85,8 @@ func (c *workCopy) takeMountPoints(old *workCopy, from *os.Root) error {
 
 // isUntouched reports whether neither a commit nor a program has changed a path since it was as in another version.
 func (c *workCopy) isUntouched(root *os.Root, name string, was entry) bool {
-	return c.Files[name].content == was.content && c.Files[name].matches(root, name)
+	now, _ := c.origin(name)
+	return now.content == was.content && now.matches(root, name)
 }
 
 // absorbDir moves a directory that a program added, unless c has one of that name.
@@ -85,9 +101,11 @@ func (c *workCopy) absorbDir(old *workCopy, from, to *os.Root, name string) erro
 }
 
 func (c *workCopy) hasCommittedBelow(dir string) bool {
-	for name := range c.Files {
-		if len(name) > len(dir) && name[len(dir)] == '/' && name[:len(dir)] == dir {
-			return true
+	for _, files := range []map[string]entry{c.Files, c.Stored} {
+		for name := range files {
+			if len(name) > len(dir) && name[len(dir)] == '/' && name[:len(dir)] == dir {
+				return true
+			}
 		}
 	}
 	return false
@@ -107,9 +125,10 @@ func (c *workCopy) hasFileAbove(root *os.Root, name string) bool {
 }
 
 func (c *workCopy) absorbFile(old *workCopy, from, to *os.Root, name string) error {
-	was, isCommitted := old.Files[name]
+	was, isCommitted := old.origin(name)
 	hasJournals := len(old.journalsOf(from, name)) > 0
-	isVacant := c.isUntouched(to, name, entry{}) && !c.hasFileAbove(to, name) && len(c.journalsOf(to, name)) == 0
+	_, isTracked := c.Files[name]
+	isVacant := !isTracked && (entry{}).matches(to, name) && !c.hasFileAbove(to, name) && len(c.journalsOf(to, name)) == 0
 	switch {
 	case (entry{}).matches(from, name): // a journal that was set aside with its database
 		return nil

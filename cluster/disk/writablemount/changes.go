@@ -29,6 +29,8 @@ type entry struct {
 	// written to it by then.
 	IsNew    bool   `json:"new,omitempty"`
 	Deployed string `json:"deployed,omitempty"`
+	// Attributes describes the mode and owner of a stored file.
+	Attributes string `json:"attributes,omitempty"`
 }
 
 // content identifies what a path holds. It is zero for a path that holds nothing.
@@ -117,7 +119,10 @@ func (c *workCopy) written(limit int) (paths []string, err error) {
 		if len(paths) >= limit {
 			return fs.SkipAll
 		}
-		if _, isCommitted := c.Files[name]; isCommitted || !c.isData(name, d) {
+		_, isCommitted := c.Files[name]
+		stored, isStored := c.Stored[name]
+		isAsStored := isStored && stored.matches(root, name)
+		if isCommitted || isAsStored || !c.isData(name, d) {
 			return nil
 		}
 		paths = append(paths, name)

@@ -62,6 +62,7 @@ type Version struct {
 	IsRollback bool
 	// MountPoints are paths inside the directory that must not be removed, because that would detach a mount.
 	MountPoints []string
+	Stored      []StoredFile
 }
 
 // Owner is the user of a container that writes.
@@ -107,6 +108,8 @@ type index struct {
 	// Displaced locates the written files that a commit has replaced, so that they return with the committed file that
 	// they began as, whatever else has changed. It maps the path, and then the sum of that file, to the version.
 	Displaced map[string]map[string]string `json:"displaced,omitempty"`
+	// Stored has the last value of each stored file, even if the copy has kept a file of its own.
+	Stored map[string]entry `json:"stored,omitempty"`
 }
 
 type workCopy struct {
@@ -365,13 +368,21 @@ func (c *workCopy) follow(starting string, tasks Tasks) error {
 			c.Tasks[task], started = true, append(started, task)
 		}
 	}
-	if v, ok := tasks.Newest(started); ok && v.Digest != c.Digest {
-		return c.update(v)
+	v, hasVersion := tasks.Newest(started)
+	if hasVersion && v.Digest != c.Digest {
+		if err := c.update(v); err != nil {
+			return err
+		}
 	}
-	if maps.Equal(before, c.Tasks) {
-		return nil
+	var isChanged bool
+	var err error
+	if hasVersion {
+		isChanged, err = c.updateStored(v)
 	}
-	return c.save()
+	if isChanged || !maps.Equal(before, c.Tasks) {
+		return errors.Join(err, c.save())
+	}
+	return err
 }
 
 // Path returns what a task has mounted, or "".

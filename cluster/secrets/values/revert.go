@@ -79,7 +79,7 @@ func (s store) keepPrevious(ctx context.Context, r feature.Request, e *edit) err
 			values[name] = nil
 		}
 	}
-	if data, _ := json.Marshal(values); len(data) > manifest.MaxSecret { // plain data cannot fail to encode
+	if data, _ := json.Marshal(values); len(data) > e.maxSize() { // plain data cannot fail to encode
 		clear(values)
 	}
 	name := previousName(e.scope)

@@ -22,6 +22,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/cluster/control/peer"
 	"github.com/gitopsd/gitopsd/cluster/control/sealedvalues"
+	"github.com/gitopsd/gitopsd/cluster/store/seal"
 	"github.com/gitopsd/gitopsd/reconcile/placement/team"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -69,7 +70,7 @@ type edit struct {
 
 func (s store) open(scope manifest.VariableScope) (*edit, error) {
 	v := s.View()
-	if scope.File = path.Clean(scope.File); scope.File == "." || scope.File == ".env" {
+	if scope.File = path.Clean(scope.File); !scope.Mounted && (scope.File == "." || scope.File == ".env") {
 		scope.File = ""
 	}
 	if scope.Source = cmp.Or(scope.Source, defaultSource(v, scope.Stack)); scope.Source == "" {
@@ -116,9 +117,15 @@ func (s store) set(ctx context.Context, r feature.Request, set manifest.Variable
 	if err != nil {
 		return api.Result{}, err
 	}
+	if set.Mounted && e.view.Format < state.StoredFilesFormat {
+		return api.Result{}, api.Conflictf("not all nodes can use stored files; upgrade gitopsd on each of them")
+	}
 	var names []string
 	for _, v := range set.Variables {
 		e.variables[v.Name], names = v.Normalized(), append(names, v.Name)
+	}
+	if set.Mounted {
+		return s.save(ctx, r, e, "stored "+e.describe(names))
 	}
 	note := s.keepNeededPlain(ctx, e) + s.noteAbsentFiles(ctx, e)
 	return s.save(ctx, r, e, "set "+e.describe(names)+note)
@@ -184,7 +191,7 @@ func (s store) save(ctx context.Context, r feature.Request, e *edit, message str
 		}
 		listing.Variables = append(listing.Variables, v)
 	}
-	if data, err := json.Marshal(set); err != nil || len(data) > manifest.MaxSecret {
+	if data, err := json.Marshal(set); err != nil || len(data) > e.maxSize() {
 		return api.Result{}, api.Invalidf("the variables exceed the limit of %s for one stack, source or env_file; "+
 			"store large values with `gitopsctl secret set`", manifest.Bytes(manifest.MaxSecret))
 	}
@@ -195,13 +202,21 @@ func (s store) save(ctx context.Context, r feature.Request, e *edit, message str
 	return s.commit(ctx, r, e, message, state.Put(sealed.Name, e.version, sealed), state.VariableListings.Set(sealed.Name, listing))
 }
 
+// maxSize returns the limit of the variables as JSON, in which a file is a third larger.
+func (e *edit) maxSize() int {
+	if e.scope.Mounted {
+		return seal.MaxDocument
+	}
+	return manifest.MaxSecret
+}
+
 // describe names variables and their scope. It points out an unknown owner, which may be a typo.
 func (e *edit) describe(names []string) string {
 	text := strings.Join(names, ", ")
 	if len(names) == 0 || len(names) > maxNamed {
 		text = fmt.Sprintf("%d variables", len(names))
 	}
-	if e.scope.File != "" {
+	if e.scope.File != "" && !e.scope.Mounted {
 		text += " in " + e.scope.File
 	}
 	text += " for "

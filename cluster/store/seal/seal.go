@@ -53,6 +53,9 @@ const format = 1
 // MaxValue is the largest value that may be sealed, in bytes.
 const MaxValue = manifest.MaxSecret
 
+// MaxDocument is the limit of [Document]. It has room for a value in base64.
+const MaxDocument = MaxValue * 3 / 2
+
 // Key is a node's private key.
 type Key struct{ identity *age.X25519Identity }
 
@@ -135,19 +138,28 @@ func (k *Key) GoString() string { return k.String() }
 
 // Seal encrypts a value for nodes, given as node id -> public key. The secret has no Ref yet: see Hasher.
 func Seal(name string, value []byte, nodes map[string]string) (state.Secret, error) {
-	s, err := sealTo(name, value, nodes)
+	return sealUpTo(MaxValue, name, value, nodes)
+}
+
+// Document is [Seal] for JSON that may contain a whole value.
+func Document(name string, value []byte, nodes map[string]string) (state.Secret, error) {
+	return sealUpTo(MaxDocument, name, value, nodes)
+}
+
+func sealUpTo(limit int, name string, value []byte, nodes map[string]string) (state.Secret, error) {
+	s, err := sealTo(limit, name, value, nodes)
 	if err != nil {
 		return state.Secret{}, fmt.Errorf("encrypt secret %q: %w", name, err)
 	}
 	return s, nil
 }
 
-func sealTo(name string, value []byte, nodes map[string]string) (state.Secret, error) {
+func sealTo(limit int, name string, value []byte, nodes map[string]string) (state.Secret, error) {
 	if name == "" {
 		return state.Secret{}, errors.New("the name is empty")
 	}
-	if len(value) > MaxValue {
-		return state.Secret{}, fmt.Errorf("the value has %d bytes; the limit is %d", len(value), MaxValue)
+	if len(value) > limit {
+		return state.Secret{}, fmt.Errorf("the value has %d bytes; the limit is %d", len(value), limit)
 	}
 	dataKey := make([]byte, chacha20poly1305.KeySize)
 	defer clear(dataKey)

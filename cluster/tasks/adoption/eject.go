@@ -115,7 +115,7 @@ func byPlaceholder(sets []manifest.VariableSet, stack *manifest.Stack) manifest.
 			origin = "source:"
 		}
 		for _, v := range set.Variables {
-			if set.AppliesTo(stack.Name, stack.Node) && set.From == "" {
+			if set.AppliesTo(stack.Name, stack.Node) && set.From == "" && !set.Mounted {
 				out[manifest.Placeholder(origin+set.File, v.Name)] = v.Value
 			}
 		}

@@ -41,6 +41,9 @@ func (j *Job) resolveMounts(ctx context.Context, c *manifest.Container, img runt
 	taken := map[string]bool{}
 	for i, m := range all {
 		taken[m.Target] = true
+		if err := j.createDataFile(ctx, c, img, m); err != nil {
+			return nil, fmt.Errorf("mount %s: %w", m.Target, err)
+		}
 		h, err := j.resolveMount(ctx, c, m)
 		if err == nil && m.Kind == manifest.MountData && !m.ReadOnly && (isOwn(i) || !j.hasDirectWriter(m)) {
 			err = j.claimEmptyDir(ctx, c, img, h.Source)
@@ -87,7 +90,7 @@ func (j *Job) resolveMounts(ctx context.Context, c *manifest.Container, img runt
 		})
 	}
 	for _, s := range c.Secrets {
-		if s.HoldsValues() {
+		if s.HoldsValues() || s.CopyInto != "" {
 			continue
 		}
 		h, err := j.secretMount(c, s)
@@ -176,7 +179,7 @@ func (j *Job) resolveMount(ctx context.Context, c *manifest.Container, m manifes
 		}
 		h.Real = true
 		if info, err := os.Stat(h.Source); err == nil && info.Mode().IsRegular() {
-			return h, nil // a file that was adopted from Docker
+			return h, nil // a file that was stored, or adopted from Docker
 		}
 		return h, os.MkdirAll(h.Source, 0o755)
 	case manifest.MountBind:

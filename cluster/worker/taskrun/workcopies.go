@@ -1,6 +1,7 @@
 package taskrun
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -81,8 +82,11 @@ func (h *Host) versionOf(ctx context.Context, c *manifest.Container, m manifest.
 		add(other.Target)
 	}
 	for _, secret := range c.Secrets {
-		add(secret.Target)
+		if secret.CopyInto == "" {
+			add(secret.Target)
+		}
 	}
+	v.Stored = h.storedFilesOf(c, m)
 	return v
 }
 
@@ -96,34 +100,41 @@ func (h *Host) WorkCopyTasks(ctx context.Context, key writablemount.Key, leaving
 		return id != leaving && (mayRun || slices.Contains(slices.Collect(maps.Values(h.RunningContainers())), id))
 	}
 	newest := func(ids []string) (v writablemount.Version, found bool) {
-		view, best := h.cfg.Log.View(), uint64(0)
-		var last *state.Task
-		for _, id := range ids {
-			e := view.Tasks.Ref(id)
-			if e == nil || e.Value.Desired == state.DesiredStop {
-				continue
-			}
-			if last == nil || e.Value.Made.After(last.Made) || e.Value.Made.Equal(last.Made) && e.Version > best {
-				last, best = &e.Value, e.Version
-			}
-		}
-		if last == nil {
-			return v, false
-		}
-		spec, _ := view.Specs.Get(last.Spec)
-		svc, _ := view.Services.Get(last.Key())
-		stack, _ := view.Stacks.Get(last.Stack)
-		for _, c := range spec.Value.Service.StartOrder() {
-			for _, m := range c.AllMounts() {
-				if m.Checkout && WorkCopyKey(last.Stack, m) == key {
-					v, found = h.versionOf(ctx, c, m), true
-					v.IsRollback = svc.Value.Bad != "" && svc.Value.Bad != last.Spec || stack.Value.Pinned != nil
+		view := h.cfg.Log.View()
+		for i, task := range newestFirst(view, ids) {
+			spec, _ := view.Specs.Get(task.Spec)
+			svc, _ := view.Services.Get(task.Key())
+			stack, _ := view.Stacks.Get(task.Stack)
+			for _, c := range spec.Value.Service.StartOrder() {
+				for _, m := range c.AllMounts() {
+					if !m.Checkout || WorkCopyKey(task.Stack, m) != key {
+						continue
+					}
+					stored := addStoredFiles(v.Stored, h.storedFilesOf(c, m)) // another mount may cover one in the newest task
+					if i == 0 {
+						v, found = h.versionOf(ctx, c, m), true
+						v.IsRollback = svc.Value.Bad != "" && svc.Value.Bad != task.Spec || stack.Value.Pinned != nil
+					}
+					v.Stored = stored
 				}
 			}
 		}
 		return v, found
 	}
 	return writablemount.Tasks{IsLive: isLive, Newest: newest}
+}
+
+// newestFirst returns those of some tasks that are not to stop.
+func newestFirst(view *state.View, ids []string) (tasks []state.Task) {
+	for _, id := range ids {
+		if e := view.Tasks.Ref(id); e != nil && e.Value.Desired != state.DesiredStop {
+			tasks = append(tasks, e.Value)
+		}
+	}
+	slices.SortFunc(tasks, func(a, b state.Task) int {
+		return cmp.Or(b.Made.Compare(a.Made), cmp.Compare(view.Tasks.Ref(b.ID).Version, view.Tasks.Ref(a.ID).Version))
+	})
+	return tasks
 }
 
 // settleWorkCopies brings the task's copies up to date before it starts, or after it was removed.
@@ -135,6 +146,9 @@ func (j *Job) settleWorkCopies(ctx context.Context, isStarting bool) error {
 	var errs []error
 	for i := range j.Task.Spec.Containers {
 		for _, m := range j.Task.Spec.Containers[i].AllMounts() {
+			if m.Kind == manifest.MountData && isStarting {
+				errs = append(errs, j.placeDataFile(&j.Task.Spec.Containers[i], m, nil))
+			}
 			if key := WorkCopyKey(j.Task.Stack, m); m.Checkout {
 				var err error
 				if isStarting {

@@ -57,6 +57,8 @@ type valueFile struct {
 	// mount is set if a container mounts the file. Its user must be able to read it, so only valuesDir protects it.
 	mount *manifest.SecretUse
 	link  string // where Compose looks for a mounted file, if that is not path
+	// isInCheckout is set for a stored file that returns to its own path.
+	isInCheckout bool
 }
 
 func (f valueFile) location() string { return cmp.Or(f.link, f.path) }
@@ -163,7 +165,11 @@ func (p *valuePlanner) planSecrets(c manifest.Container, variables map[string]st
 		if p.stored != nil {
 			f.content = p.stored.Secrets[use.Secret]
 		}
-		if slices.Contains(p.inputs.Decrypted[c.Name], use.Target) {
+		name, isStored := p.inputs.Stored[[2]string{c.Name, use.Target}]
+		if isStored && p.isIgnored(name) {
+			f.path, f.isInCheckout = filepath.Join(p.root, name), true
+			p.files = append(p.files, f)
+		} else if isStored || slices.Contains(p.inputs.Decrypted[c.Name], use.Target) {
 			file := p.addPrivate(filepath.Join("mounts", c.Name, use.Target), f)
 			volumes = append(volumes, fmt.Sprintf("{type: bind, source: %q, target: %q, read_only: true}", file, use.Target))
 		}
@@ -330,6 +336,13 @@ func writeValueFile(f valueFile, owner os.FileInfo) error {
 	if f.mount == nil {
 		if err == nil {
 			err = copyOwner(owner, f.path)
+		}
+	} else if f.isInCheckout && f.mount.UID == "" {
+		if err == nil {
+			err = copyOwner(owner, f.path)
+		}
+		if err == nil {
+			err = file.Chmod(os.FileMode(f.mount.Mode))
 		}
 	} else {
 		uid, _ := strconv.Atoi(f.mount.UID) // root by default, as in a task

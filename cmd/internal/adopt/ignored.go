@@ -5,6 +5,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/disk/volume"
@@ -12,9 +13,11 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
+	"github.com/gitopsd/gitopsd/sync/render"
 )
 
-// This file gives a writable repository mount the files that Git ignores in it.
+// This file gives a mounted repository directory the files that Git ignores in it. The cluster stores the small ones, and
+// the node gets a copy of all that are in a writable mount.
 
 // findIgnored lists what Git ignores in the work tree of a project. Without one, that is all that the commit lacks.
 func (m *move) findIgnored(ctx context.Context) (err error) {
@@ -28,6 +31,27 @@ func (m *move) findIgnored(ctx context.Context) (err error) {
 	}
 	m.project.ignored = m.ignored
 	return err
+}
+
+// filesToStore returns the ignored files of the committed directories that the project mounts.
+func (m *move) filesToStore() (sets []manifest.VariableSet, err error) {
+	root := EnclosingWorkTree(resolve(m.project.dir))
+	if root == "" {
+		return nil, nil
+	}
+	var names []string
+	for _, name := range m.ignored {
+		names = append(names, strings.TrimPrefix(name, root+"/"))
+	}
+	survey := m.local // the other mounts are copied or used in place
+	survey.Mounts = slices.DeleteFunc(slices.Clone(survey.Mounts), func(at render.MountedPath) bool { return !at.IsCommitted })
+	files, err := ignored.Files(root, names, &survey)
+	for _, f := range files {
+		if f.Obstacle == "" {
+			sets = append(sets, f.Set)
+		}
+	}
+	return sets, err
 }
 
 // ignoredIn returns the ignored paths that belong to a mounted directory, relative to it.

@@ -151,7 +151,7 @@ func (p *plan) addMount(c container, m mount, target api.ContainerLayout) error 
 	case to.Secret != "":
 		p.secrets[to.Secret] = source
 	case to.Committed != "":
-		return p.compareWithCommit(source, to)
+		return p.compareWithCommit(source, filepath.Clean(m.Destination), target)
 	case to.Path == "" && p.project.volumes[m.Name].isDirectory():
 		p.differ("the commit mounts other storage in place of volume %s, so its data would not be copied", m.Name)
 	case to.Path == "" || isSameFile(source, to.Path):
@@ -282,7 +282,8 @@ func (p *plan) checkSharedWith(other *plan) {
 }
 
 // compareWithCommit reports the first file of a mounted directory that the stack would not get.
-func (p *plan) compareWithCommit(source string, to api.MountLayout) error {
+func (p *plan) compareWithCommit(source, target string, container api.ContainerLayout) error {
+	to := container.Mounts[target]
 	source, err := filepath.EvalSymlinks(source)
 	if err != nil {
 		return err
@@ -302,12 +303,15 @@ func (p *plan) compareWithCommit(source string, to api.MountLayout) error {
 		}
 		_, absent := os.Lstat(committed + name[len(source):])
 		isIgnored := absent != nil && slices.ContainsFunc(ignored, func(rel string) bool { return data.IsWithin(name, filepath.Join(source, rel)) })
+		_, isStored := container.Mounts[target+name[len(source):]]
 		advice := "commit it, or list it in .gitignore"
 		switch {
-		case isIgnored && to.Checkout != "":
+		case isIgnored && isStored, isIgnored && to.Checkout != "":
+			return nil
+		case isIgnored && manifest.IsToolPath(name[len(source):]):
 			return nil
 		case isIgnored:
-			advice = "only a writable mount keeps ignored files, so remove :ro, or mount the file on its own"
+			advice = "a large file or an env file is not stored for a directory, so mount it on its own"
 		case absent == nil && isBinary(name): // a commit would take the place of a live database
 			advice = "if the program writes it, run `git rm --cached` for it, and list it in .gitignore"
 		case absent == nil:

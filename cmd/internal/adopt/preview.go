@@ -115,7 +115,11 @@ func (a *Adoption) describe(ctx context.Context, m *move) error {
 	}
 	p.Images = state.Keys(images)
 	hostPaths := a.describeData(ctx, m)
-	m.values = slices.Clone(m.local.Local)
+	files, err := m.filesToStore()
+	if err != nil {
+		return err
+	}
+	m.values = slices.Concat(m.local.Local, files)
 	for name, entries := range map[string][]string{
 		compose.HostPathsVariable: hostPaths, compose.SubnetsVariable: a.externalSubnets(m),
 	} {
@@ -130,7 +134,7 @@ func (a *Adoption) describe(ctx context.Context, m *move) error {
 	}
 	for _, set := range m.values {
 		for _, v := range set.Variables {
-			if v.Normalized().Plain {
+			if v.Normalized().Plain && !set.Mounted {
 				p.Plain = append(p.Plain, v.Name)
 			} else {
 				p.Sealed = append(p.Sealed, v.Name)

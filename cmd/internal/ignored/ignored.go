@@ -1,5 +1,5 @@
 // Package ignored compares what Git ignores in a checkout with what the cluster has instead: stored variables for env
-// files, and the node's copies for mounted files.
+// files, and stored copies of mounted files.
 package ignored
 
 import (

@@ -24,7 +24,7 @@ type Checkout struct {
 	Options render.Options
 }
 
-// Change has the variables of one env file that differ from the stored ones.
+// Change has the variables of one env file that differ from the stored ones, or one mounted file.
 type Change struct {
 	manifest.VariableSet
 	Path     string   // of the file in the repository, or of the stack's directory if its data has moved
@@ -32,6 +32,8 @@ type Change struct {
 	Secret   string   // the name of a secret that is older than its file; an import does not store it
 	Replaced []string // the variables that have another value now
 	Surplus  []string // the stored variables that the file lacks
+	Obstacle string   // why a mounted file cannot be stored
+	isOnNode bool     // the node may have that file
 }
 
 // Changes returns what an import would store. It needs the role admin.
@@ -72,6 +74,11 @@ func (c Checkout) Changes(ctx context.Context) (changes []Change, err error) {
 				changes = append(changes, change)
 			}
 		}
+		files, err := c.compareFiles(ctx, s)
+		if err != nil {
+			return nil, err
+		}
+		changes = append(changes, files...)
 	}
 	moves, err := c.findMoves(ctx, stacks, layout)
 	return append(changes, moves...), err
@@ -96,7 +103,7 @@ func (c Checkout) compare(ctx context.Context, s *render.StackSurvey, local mani
 	sets := slices.DeleteFunc(slices.Clone(c.Options.Values.Sets), func(set manifest.VariableSet) bool {
 		isSameFile := set.File == local.File && (set.Stack != "" || set.File == "") ||
 			set.Stack == "" && path.Join(c.Options.Path, cmp.Or(set.File, ".env")) == change.Path
-		return set.From != "" || !set.AppliesTo(s.Name, s.Node) || !isSameFile
+		return set.From != "" || set.Mounted || !set.AppliesTo(s.Name, s.Node) || !isSameFile
 	})
 	slices.SortFunc(sets, func(a, b manifest.VariableSet) int {
 		return cmp.Or(cmp.Compare(b.Stack, a.Stack), cmp.Compare(b.Node, a.Node))
@@ -131,7 +138,9 @@ func (c Checkout) compare(ctx context.Context, s *render.StackSurvey, local mani
 // Names returns the names of the variables, with a mark on those that are stored in clear text.
 func (c Change) Names() (names []string) {
 	for _, v := range c.Variables {
-		if v.Plain {
+		if c.Mounted {
+			v.Name = "(the file)"
+		} else if v.Plain {
 			v.Name += " (clear text)"
 		}
 		names = append(names, v.Name)
@@ -148,6 +157,13 @@ func (c Change) Problem() manifest.Problem {
 	case c.Secret != "":
 		p.Message = "this file is newer than its secret; run `gitopsctl secret set " + manifest.ShellWord(c.Secret) + " < " +
 			manifest.ShellWord(c.Path) + "`"
+	case c.Obstacle != "":
+		p.Message = "Git ignores this, and it cannot be stored: " + c.Obstacle
+		if c.isOnNode {
+			p.Severity = manifest.Notice
+		}
+	case c.Mounted && len(c.Variables) > 0:
+		p.Message = "Git ignores this mounted file, and the cluster does not have this version; run `gitopsctl var import .`"
 	case len(c.Variables) > 0:
 		p.Message = "the stored values differ from this file in " + state.ListSome(c.Names()) + "; run `gitopsctl var import .`"
 	default:
@@ -158,7 +174,7 @@ func (c Change) Problem() manifest.Problem {
 
 // Remark says what an import leaves undone, or is empty.
 func (c Change) Remark() string {
-	if c.Secret != "" {
+	if c.Secret+c.Obstacle != "" {
 		return c.Problem().Message
 	} else if len(c.Surplus) > 0 {
 		return c.surplusText()
@@ -169,6 +185,10 @@ func (c Change) Remark() string {
 // surplusText says how to remove the stored variables that the file lacks.
 func (c Change) surplusText() string {
 	scope := "--stack " + manifest.ShellWord(c.Stack)
+	if c.Mounted {
+		return "the checkout lacks this stored file; to remove it, run `gitopsctl var rm " + scope + " " +
+			manifest.ShellWord(c.Surplus[0]) + "`"
+	}
 	if c.File != "" {
 		scope += " --env-file " + manifest.ShellWord(c.File)
 	}

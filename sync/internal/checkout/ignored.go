@@ -7,6 +7,9 @@ import (
 	"path"
 	"slices"
 	"strings"
+
+	"github.com/gitopsd/gitopsd/sync/manifest"
+	"github.com/gitopsd/gitopsd/sync/plain"
 )
 
 // isIgnored reports whether Git ignores a path of the work tree, and records it if it exists.
@@ -32,13 +35,12 @@ func (t *Tree) ReadDir(dir string) ([]fs.DirEntry, error) {
 	return slices.DeleteFunc(list, func(e fs.DirEntry) bool { return t.isIgnored(path.Join(dir, e.Name())) }), err
 }
 
-// IsIgnoredByGit reports whether a committed .gitignore covers a path that the tree lacks. It only
-// selects messages, so it leaves out escapes and ** inside a pattern.
+// IsIgnoredByGit reports whether a committed .gitignore covers a path that the tree lacks. It
+// leaves out escapes and ** inside a pattern.
 func (t *Tree) IsIgnoredByGit(name string) bool {
 	isIgnored, parts := t.isIgnored(name), strings.Split(name, "/")
 	for depth := range parts {
-		data, _ := t.Read(path.Join(path.Join(parts[:depth]...), ".gitignore"))
-		for line := range strings.Lines(string(data)) {
+		for line := range strings.Lines(t.readGitignore(path.Join(parts[:depth]...))) {
 			pattern, isNegated := strings.CutPrefix(strings.TrimSpace(line), "!")
 			if matchesIgnorePattern(pattern, parts[depth:]) {
 				isIgnored = !isNegated
@@ -46,6 +48,44 @@ func (t *Tree) IsIgnoredByGit(name string) bool {
 		}
 	}
 	return isIgnored
+}
+
+// readGitignore returns the .gitignore of a directory, or "". The result does not depend on the directory's other files,
+// as it would after a failed read.
+func (t *Tree) readGitignore(dir string) string {
+	name := path.Join(dir, ".gitignore")
+	if t.hash != nil && !t.IsInCommit(name) {
+		t.recordAccess(name)
+		return ""
+	}
+	data, _ := t.Read(name) // an unreadable one ignores nothing
+	return string(plain.Text(data))
+}
+
+// maxNamedFiles limits the result of [Tree.NamedIgnoredFiles].
+const maxNamedFiles = 200
+
+// NamedIgnoredFiles returns the absent paths in a directory that a .gitignore names without wildcards. A path counts in
+// the directory's own .gitignore and in those above it. A bare name applies anywhere, so it counts only in the former.
+func (t *Tree) NamedIgnoredFiles(dir string) (files []string) {
+	for at := dir; IsInside(at); at = path.Dir(at) {
+		for line := range strings.Lines(t.readGitignore(at)) {
+			pattern := strings.TrimSpace(line)
+			isLiteral := pattern != "" && !strings.ContainsAny(pattern, `*?[\`) && !strings.ContainsAny(pattern[:1], "#!")
+			isPlaced := at == dir || strings.Contains(pattern, "/")
+			name := path.Join(at, pattern)
+			isInside := name != dir && IsInside(name) && manifest.IsWithin(name, dir)
+			if isLiteral && isPlaced && isInside && !strings.HasSuffix(pattern, "/") && len(files) < maxNamedFiles {
+				files = append(files, name)
+			}
+		}
+		if at == "." {
+			break
+		}
+	}
+	return slices.DeleteFunc(files, func(name string) bool {
+		return !t.IsAbsent(name) || !t.Fork().IsIgnoredByGit(name) // a fork's reads count toward no limit
+	})
 }
 
 // matchesIgnorePattern reports whether a pattern matches a path or one of its directories.

@@ -8,6 +8,8 @@ type Inputs struct {
 	EnvFiles  map[string][]EnvFile    // by service, in order
 	Secrets   map[string]SecretSource // by key; an external secret has none
 	Decrypted map[string][]string     // the targets of the mounted SOPS files, by service
+	// Stored has the repository paths of the stored files that are not data, by service and target.
+	Stored map[[2]string]string
 	// NoRestart lists the services without a restart policy.
 	NoRestart []string
 	// Inline has the content of the configs and secrets that Compose cannot give to a read-only container, by section

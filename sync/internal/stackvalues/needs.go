@@ -20,6 +20,18 @@ type Needs struct {
 	Values       map[string]string          // for interpolation
 	SecretFiles  map[string]string
 	Inputs       Inputs
+
+	Mounts     []MountedPath
+	EnvFiles   []string // see [Resolver.EnvFiles]
+	NamedFiles []string // the repository paths of the stack's [manifest.InputIgnored]
+}
+
+// MountedPath is a path of the repository that a service mounts.
+type MountedPath struct {
+	Path        string
+	IsCommitted bool
+	IsWritable  bool
+	IsForeign   bool // it gets no stored files, like a seed or a host path
 }
 
 // NewNeeds returns an empty collection.
@@ -28,7 +40,10 @@ func NewNeeds() *Needs {
 		Fields: map[string]string{}, derived: map[string][]string{}, Missing: map[string]variables.Reference{},
 		Files: map[string]bool{}, Required: map[string]bool{}, ProjectFiles: map[string]bool{},
 		SecretFiles: map[string]string{}, Keys: map[[2]string]manifest.Pos{},
-		Inputs: Inputs{EnvFiles: map[string][]EnvFile{}, Secrets: map[string]SecretSource{}, Decrypted: map[string][]string{}},
+		Inputs: Inputs{
+			EnvFiles: map[string][]EnvFile{}, Secrets: map[string]SecretSource{}, Decrypted: map[string][]string{},
+			Stored: map[[2]string]string{},
+		},
 	}
 }
 

@@ -36,6 +36,8 @@ type Resolver struct {
 	Commit      map[string]string            // GITOPS_COMMIT and its like, which any other definition overrides
 	Stored      map[string]string            // for interpolation
 	StoredFiles map[string]map[string]string // by repository path, or by absolute path
+	Files       map[string]manifest.Variable // the stored files for mounts, by repository path
+	EnvFiles    map[string]bool              // the paths that are read for variables, even if they are absent
 	EnvDir      string                       // directory of the stack's .env
 	EnvUser     string                       // service whose env_file is being read
 	Booleans    map[string]string            // the former spelling of that file's unencrypted SOPS booleans
@@ -51,6 +53,7 @@ type Resolver struct {
 func NewResolver(report *diag.Reporter, dir string) *Resolver {
 	return &Resolver{
 		Reporter: report, Taint: newTaint(), EnvDir: dir, UnsetLevel: manifest.Warn, placeholderOf: map[string]string{},
+		EnvFiles: map[string]bool{},
 	}
 }
 
@@ -63,7 +66,14 @@ const (
 // UseSets makes stored variables available. base is the source's path.
 func (r *Resolver) UseSets(sets []manifest.VariableSet, base string) {
 	r.Stored, r.StoredFiles = map[string]string{}, map[string]map[string]string{}
+	r.Files = map[string]manifest.Variable{}
 	for _, set := range sets {
+		if set.Mounted {
+			for _, v := range set.Variables {
+				r.Files[path.Join(r.EnvDir, set.File)] = v
+			}
+			continue
+		}
 		file, dir, origin := cmp.Or(set.File, envfile.DefaultName), r.EnvDir, "stack:"+set.File
 		if set.Stack == "" {
 			dir, origin = base, "source:"+set.File
@@ -108,6 +118,7 @@ type EnvSource struct {
 // ReadEnv reads an env file from Git and then adds the variables that are stored for it.
 func (r *Resolver) ReadEnv(e EnvSource, into map[string]string, lookup envfile.Lookup) (list []envfile.Assignment) {
 	stored, isStored := r.StoredFiles[e.File]
+	r.EnvFiles[e.File] = true
 	data, err := []byte(nil), fs.ErrNotExist
 	if !path.IsAbs(e.File) {
 		data, err = r.Tree.Read(e.File)
@@ -141,6 +152,7 @@ func (r *Resolver) ReadEnv(e EnvSource, into map[string]string, lookup envfile.L
 func (r *Resolver) LoadEnv(
 	file string, data []byte, into map[string]string, format string, lookup envfile.Lookup, by manifest.Pos,
 ) ([]envfile.Assignment, bool) {
+	r.EnvFiles[file] = true
 	data = plain.Text(data)
 	if sops.HasCiphertext(data) {
 		return r.loadEncryptedEnv(file, data, into, lookup)

@@ -40,9 +40,6 @@ func (s *Sealer) Seal() {
 			s.checkEnvTemplates(k)
 			s.sealMounts(k)
 			visible.Containers = append(visible.Containers, s.sealContainer(k))
-			slices.SortStableFunc(k.Secrets, func(a, b manifest.SecretUse) int {
-				return strings.Compare(a.Target, b.Target)
-			})
 		}
 		s.checkVisible(&visible, visible.Name)
 	}
@@ -50,7 +47,22 @@ func (s *Sealer) Seal() {
 	rest := *s.Out
 	rest.Services = nil
 	s.checkVisible(&rest, "")
+	s.SortSecrets()
+}
+
+// SortSecrets restores the order of the secrets, after some were added.
+func (s *Sealer) SortSecrets() {
+	for i := range s.Out.Services {
+		for _, k := range s.Out.Services[i].StartOrder() {
+			slices.SortStableFunc(k.Secrets, func(a, b manifest.SecretUse) int { return strings.Compare(a.Target, b.Target) })
+		}
+	}
 	slices.SortStableFunc(s.Out.Secrets, func(a, b manifest.Secret) int { return strings.Compare(a.Name, b.Name) })
+}
+
+// AddFile gives a container a file as a derived secret. A nil value is unknown.
+func (s *Sealer) AddFile(k *manifest.Container, use manifest.SecretUse, value []byte, at manifest.Pos) {
+	s.addSealed(k, k.Name+use.Target, use, value, at)
 }
 
 // markLeased leaves markers for leased values in the secrets of tasks, and only in those. If a reader had the real
@@ -184,7 +196,7 @@ func (s *Sealer) sealMounts(k *manifest.Container) {
 		value, isSealed := s.sealedContent(k.Name, m, pos)
 		if isSealed {
 			use := manifest.SecretUse{Target: m.Target, UID: m.UID, GID: m.GID, Mode: m.Mode}
-			s.addSealed(k, k.Name+m.Target, use, value, pos)
+			s.AddFile(k, use, value, pos)
 		}
 		return isSealed
 	})
