@@ -9,6 +9,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -25,6 +26,8 @@ var inputAdvice = []struct {
 	{manifest.InputFile, catalog.InputMissing, "the commit lacks %s, so a service would get an empty directory in its " +
 		"place: commit it, or if Git ignores it, run `gitopsctl var import .` in the checkout; " +
 		"a trailing slash marks a directory"},
+	{manifest.InputIgnored, catalog.InputMissing, "Git ignores %s, so a service would start without it: " +
+		"run `gitopsctl var import .` in the checkout"},
 	{manifest.InputDirectory, catalog.DataSourceMissing, "a read-only mount would be empty, because the commit has no " +
 		"files at %s: correct the mount's path, commit the files, or if Git ignores them, " +
 		"run `gitopsctl var import .` in the checkout"},
@@ -72,7 +75,7 @@ func (a *acceptance) hasLacked(name string, input manifest.MissingInput) bool {
 	s := lookup.Stack(a.v, name)
 	isFirstRendering := a.src.Reading < compat.InputsReading
 	isUnrecorded := s.Applied != nil && isFirstRendering && input.Kind != manifest.InputDirectory
-	if isUnrecorded || slices.Contains(s.Lacks, input) {
+	if isUnrecorded || slices.Contains(s.Lacks, input) || a.isOnNode(name, input) {
 		return true
 	}
 	if s.Applied == nil {
@@ -80,6 +83,19 @@ func (a *acceptance) hasLacked(name string, input manifest.MissingInput) bool {
 	}
 	applied, _ := a.v.Rendered(s.Applied.Release) // its mounts show even what no release has recorded
 	return slices.Contains(emptyMounts(&applied, []manifest.MissingInput{input}), input)
+}
+
+// isOnNode reports whether a node has an ignored file in a writable mount of a stack.
+func (a *acceptance) isOnNode(stack string, input manifest.MissingInput) bool {
+	if input.Kind != manifest.InputIgnored {
+		return false
+	}
+	for _, written := range volumes.WrittenTo(a.v, stack) {
+		if slices.Contains(written.Files, volumes.WrittenFileID(input.Name)) {
+			return true
+		}
+	}
+	return false
 }
 
 // missingInputs lists what a rendered stack would start without.

@@ -332,27 +332,26 @@ func writeValueFile(f valueFile, owner os.FileInfo) error {
 	if err != nil {
 		return err
 	}
-	_, err = file.Write(f.content)
-	if f.mount == nil {
-		if err == nil {
-			err = copyOwner(owner, f.path)
-		}
-	} else if f.isInCheckout && f.mount.UID == "" {
-		if err == nil {
-			err = copyOwner(owner, f.path)
-		}
-		if err == nil {
-			err = file.Chmod(os.FileMode(f.mount.Mode))
-		}
-	} else {
-		uid, _ := strconv.Atoi(f.mount.UID) // root by default, as in a task
-		gid, _ := strconv.Atoi(f.mount.GID)
-		if err == nil {
-			err = file.Chown(uid, gid)
-		}
-		if err == nil {
-			err = file.Chmod(os.FileMode(cmp.Or(f.mount.Mode, 0o444)))
-		}
+	if _, err = file.Write(f.content); err == nil {
+		err = f.setOwnerAndMode(file, owner)
 	}
 	return errors.Join(err, file.Sync(), file.Close())
+}
+
+func (f valueFile) setOwnerAndMode(file *os.File, owner os.FileInfo) error {
+	if f.mount == nil {
+		return copyOwner(owner, f.path)
+	}
+	if f.isInCheckout && f.mount.UID == "" {
+		if err := copyOwner(owner, f.path); err != nil {
+			return err
+		}
+		return file.Chmod(os.FileMode(f.mount.Mode))
+	}
+	uid, _ := strconv.Atoi(f.mount.UID) // root by default, as in a task
+	gid, _ := strconv.Atoi(f.mount.GID)
+	if err := file.Chown(uid, gid); err != nil {
+		return err
+	}
+	return file.Chmod(os.FileMode(cmp.Or(f.mount.Mode, 0o444)))
 }
