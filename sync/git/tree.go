@@ -256,12 +256,18 @@ func (l *listing) resolveLinks() {
 		}
 		if _, why := l.follow(e.Path, e.Target); why != "" {
 			e.Absent = true
-			l.addProblem(e.Path, ProblemSymlink, fmt.Sprintf("the symbolic link to %q %s; replace it with the file",
-				printable(e.Target, 200), why))
+			advice := "replace it with the file"
+			if strings.HasSuffix(why, notInCommit) { // the file may have passwords
+				advice = "correct it, unless Git ignores its target on purpose"
+			}
+			l.addProblem(e.Path, ProblemSymlink, fmt.Sprintf("the symbolic link to %q %s; %s", printable(e.Target, 200), why, advice))
 		}
 	}
 	// A link to a rejected link is rejected too, because it resolves to the same target.
 }
+
+// notInCommit ends the result of follow for a dangling link.
+const notInCommit = ", which is not in the commit"
 
 // Results of follow for links that must not be passed to a container either.
 const (
@@ -316,7 +322,7 @@ func (l *listing) follow(p, target string) (end, why string) {
 		e, ok := l.find(here)
 		switch {
 		case !ok:
-			return "", "leads to " + fmt.Sprintf("%q", printable(here, 200)) + ", which is not in the commit"
+			return "", "leads to " + fmt.Sprintf("%q", printable(here, 200)) + notInCommit
 		case e.Absent && (e.Mode != modeLink || e.Target == ""):
 			return "", "leads to " + fmt.Sprintf("%q", printable(here, 200)) + notCheckedOut
 		case e.Mode == modeLink:

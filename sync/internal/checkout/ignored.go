@@ -88,6 +88,20 @@ func (t *Tree) NamedIgnoredFiles(dir string) (files []string) {
 	})
 }
 
+// IgnoredTarget returns the file that a committed symbolic link leads to, if a .gitignore covers that. Otherwise it
+// returns "".
+func (t *Tree) IgnoredTarget(link string) string {
+	target := t.links[path.Dir(link)][path.Base(link)]
+	if _, err := t.Resolve(path.Dir(link)); err == nil && target == "" {
+		target, _ = os.Readlink(t.Abs(link)) // only a work tree has such a link
+	}
+	name := path.Join(path.Dir(link), target)
+	if target == "" || path.IsAbs(target) || !t.IsAbsent(name) || !t.IsIgnoredByGit(name) {
+		return ""
+	}
+	return name
+}
+
 // matchesIgnorePattern reports whether a pattern matches a path or one of its directories.
 func matchesIgnorePattern(pattern string, parts []string) bool {
 	pattern, isAnywhere := strings.CutPrefix(strings.TrimSuffix(pattern, "/"), "**/")

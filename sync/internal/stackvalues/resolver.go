@@ -123,6 +123,12 @@ func (r *Resolver) ReadEnv(e EnvSource, into map[string]string, lookup envfile.L
 	if !path.IsAbs(e.File) {
 		data, err = r.Tree.Read(e.File)
 	}
+	if isUnreadable := err != nil && !errors.Is(err, fs.ErrNotExist); isUnreadable {
+		if target := r.Tree.IgnoredTarget(e.File); target != "" { // the link is as absent as that file
+			r.EnvFiles[target] = true
+			err = fs.ErrNotExist
+		}
+	}
 	switch {
 	case err == nil:
 		list, _ = r.LoadEnv(e.File, data, into, e.Format, envfile.WithFallback(lookup, stored), e.By)
