@@ -28,6 +28,8 @@ var inputAdvice = []struct {
 		"a trailing slash marks a directory"},
 	{manifest.InputIgnored, catalog.InputMissing, "Git ignores %s, so a service would start without it: " +
 		"run `gitopsctl var import .` in the checkout"},
+	{manifest.InputSOPSKey, catalog.InputMissing, "the cluster cannot decrypt %s, so a service would get ciphertext: " +
+		"encrypt it for `gitopsctl sops recipient`, or set keepEncrypted in gitops.yaml"},
 	{manifest.InputDirectory, catalog.DataSourceMissing, "a read-only mount would be empty, because the commit has no " +
 		"files at %s: correct the mount's path, commit the files, or if Git ignores them, " +
 		"run `gitopsctl var import .` in the checkout"},

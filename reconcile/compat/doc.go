@@ -71,6 +71,10 @@
 //   - [WithoutCrashFiles]: a crash discarded the container files of a service with a restart_policy.
 //   - [InputsReading]: the inputs that a stack lacked were not recorded, and hold nothing in its first rendering.
 //
+// # Stacks that 0.12.0 deployed
+//
+//   - [DeployedCiphertext]: the SOPS files of a mounted directory were not decrypted.
+//
 // # Stacks that any earlier release deployed
 //
 //   - [KeepDeployed]: a correction of a renderer waits for the next commit. It needs no shim of its own.

@@ -18,7 +18,7 @@ import (
 func (c *converter) supplyFiles(sealer *stackvalues.Sealer) {
 	c.recordEnvFiles()
 	c.recordMounts()
-	s := fileSupplier{converter: c, sealer: sealer, named: map[string][]string{}}
+	s := fileSupplier{converter: c, sealer: sealer, named: map[string][]string{}, plaintext: map[string]decryption{}}
 	for _, k := range c.containers() {
 		for _, m := range slices.Clone(k.AllMounts()) {
 			switch {
@@ -27,12 +27,13 @@ func (c *converter) supplyFiles(sealer *stackvalues.Sealer) {
 			case m.Kind == manifest.MountData:
 				s.supplyData(k, m)
 			case m.Kind == manifest.MountContent && (m.Dir || m.Seed):
+				s.decryptDirectory(k, m)
 				s.supplyDirectory(k, m)
 			}
 		}
 	}
 	maps.DeleteFunc(c.Tree.Hidden, func(name string, _ bool) bool { return c.hasStoredFilesAt(name) }) // they are not left out
-	if len(c.Files) > 0 {
+	if len(c.Files)+len(s.plaintext) > 0 {
 		sealer.SortSecrets()
 	}
 }
@@ -95,8 +96,9 @@ func (c *converter) recordWriter(name string, isReadOnly bool) {
 
 type fileSupplier struct {
 	*converter
-	sealer *stackvalues.Sealer
-	named  map[string][]string // see [checkout.Tree.NamedIgnoredFiles], by directory
+	sealer    *stackvalues.Sealer
+	named     map[string][]string   // see [checkout.Tree.NamedIgnoredFiles], by directory
+	plaintext map[string]decryption // by file
 }
 
 // targetOf returns where a mount of a directory shows a path below it.

@@ -139,6 +139,7 @@ func DeployedStacks(v *state.View, source string) (out []manifest.DeployedStack)
 			d := manifest.DeployedStack{Name: name, Dir: st.Dir, Ignores: ignoredSettings(v, st)}
 			addRelease(v, &d, st.Applied.Release, true)
 			d.DataPaths = dataPaths(v, st.Applied.Release)
+			d.Ciphertext = compat.DeployedCiphertext(v, st)
 			d.Built = fallbackBuilds(v, st.Applied.Release)
 			if d.Workloads != nil && compat.PredatesReading(v, st) {
 				d.Open = openEntrances(v, st.Applied.Release)

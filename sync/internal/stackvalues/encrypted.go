@@ -62,6 +62,27 @@ func (r *Resolver) Decrypt(name string, data []byte) []byte {
 	return data
 }
 
+// ErrNotSOPS reports a file that has ciphertext, but not the form of a SOPS file.
+var ErrNotSOPS = errors.New("not a SOPS file")
+
+// TryDecrypt returns the plaintext of a SOPS file for a secret, or nil if decryption is skipped. It reports no error.
+func (r *Resolver) TryDecrypt(name string, data []byte) ([]byte, error) {
+	if !r.Charge(diag.Weight{Bytes: len(data)}, manifest.Pos{File: name}) {
+		return nil, ErrNotSOPS
+	}
+	f, err := sops.Parse(name, data)
+	if err != nil {
+		return nil, ErrNotSOPS
+	} else if r.SkipDecryption {
+		return nil, nil
+	}
+	plain, err := f.Decrypt(r.AgeKeys)
+	if len(plain) > manifest.MaxSecret {
+		return nil, errors.New("it is larger than " + manifest.Bytes(manifest.MaxSecret).String() + "; split it")
+	}
+	return plain, err
+}
+
 // DecryptionErrors returns the SOPS errors that were reported so far.
 func (r *Resolver) DecryptionErrors() []manifest.Problem {
 	return slices.DeleteFunc(slices.Clone(r.Problems), func(p manifest.Problem) bool {

@@ -3,8 +3,6 @@ package stackvalues
 import (
 	"cmp"
 	"fmt"
-	"maps"
-	"path"
 	"slices"
 	"strings"
 
@@ -207,18 +205,7 @@ func (s *Sealer) sealedContent(service string, m manifest.Mount, pos manifest.Po
 	if text := string(blob.Data); !m.Dir && len(s.Sealed.Find(text)) > 0 {
 		return s.reveal(text, pos), true
 	}
-	if s.KeepEncrypted {
-		return nil, false
-	}
-	if m.Dir || m.Seed {
-		source, _ := s.Tree.Resolve(path.Join(s.Out.Dir, m.Source))
-		for _, file := range slices.Sorted(maps.Keys(s.Tree.Encrypted)) {
-			if manifest.IsWithin(file, source) {
-				s.Add(manifest.Warn, RuleSOPS, pos, service, "%s stays encrypted in the mount at %s; "+
-					"mount the file itself to decrypt it, or set keepEncrypted in gitops.yaml", file, m.Target)
-				break
-			}
-		}
+	if s.KeepEncrypted || m.Dir || m.Seed {
 		return nil, false
 	}
 	if file, _ := s.Tree.Resolve(blob.Path); !s.Tree.Encrypted[file] {
