@@ -119,7 +119,7 @@ func (c *workCopy) replaceStored(root *os.Root, name string, was, want entry, va
 			return err
 		}
 	}
-	if err := c.overwrite(root, name, bytes.NewReader(value)); err != nil {
+	if err := c.overwriteFrom(root, name, bytes.NewReader(value), int64(len(value))); err != nil {
 		return err
 	}
 	return c.restore(root, name, want.Sum, Version{})

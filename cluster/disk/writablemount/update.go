@@ -250,6 +250,11 @@ func (c *workCopy) overwrite(root *os.Root, name string, in *os.File) error {
 	if err != nil {
 		return err
 	}
+	return c.overwriteFrom(root, name, in, info.Size())
+}
+
+// overwriteFrom is overwrite for any content of a known size.
+func (c *workCopy) overwriteFrom(root *os.Root, name string, in io.Reader, size int64) error {
 	out, err := openRegular(root, name, os.O_WRONLY)
 	if err != nil {
 		if err := root.Remove(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -263,7 +268,7 @@ func (c *workCopy) overwrite(root *os.Root, name string, in *os.File) error {
 		}
 	}
 	if err == nil {
-		err = filecopy.Overwrite(out, in, info.Size())
+		err = filecopy.Overwrite(out, in, size)
 	}
 	if !c.isNew { // after a power cut, a lost update would look like a program's write
 		err = errors.Join(err, out.Sync())

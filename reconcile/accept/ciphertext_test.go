@@ -1,4 +1,4 @@
-package decide_test
+package accept_test
 
 import (
 	"os"
@@ -6,6 +6,7 @@ import (
 	"regexp"
 	"testing"
 
+	"github.com/gitopsd/gitopsd/fixtures/kit/world"
 	"github.com/gitopsd/gitopsd/reconcile/accept"
 	"github.com/gitopsd/gitopsd/reconcile/compat"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -21,7 +22,7 @@ func TestDeployedCiphertextStaysUntilItChanges(t *testing.T) {
 		}
 		return string(data)
 	}
-	w, run := threeNodes(t)
+	w, run := world.ThreeNodes(t)
 	root := t.TempDir()
 	if err := os.MkdirAll(filepath.Join(root, "shop/conf"), 0o755); err != nil {
 		t.Fatal(err)
@@ -31,8 +32,8 @@ func TestDeployedCiphertextStaysUntilItChanges(t *testing.T) {
 			t.Fatal(err)
 		}
 		deployed := manifest.DeployedStack{Name: "shop", Dir: "shop"}
-		if e := w.view().Stacks.Ref("shop"); e != nil {
-			deployed.Ciphertext = compat.DeployedCiphertext(w.view(), &e.Value)
+		if e := w.View().Stacks.Ref("shop"); e != nil {
+			deployed.Ciphertext = compat.DeployedCiphertext(w.View(), &e.Value)
 		}
 		b, err := compose.Load(t.Context(), compose.Options{
 			Root: root, Source: "fleet", Revision: manifest.Revision{Ref: "main", Commit: commit}, Values: &manifest.Values{
@@ -43,9 +44,9 @@ func TestDeployedCiphertextStaysUntilItChanges(t *testing.T) {
 		if err != nil || len(b.Stacks) != 1 {
 			t.Fatal(err, b.Problems)
 		}
-		w.accept(accept.Intake{Source: "fleet", Bundle: b, Compared: true})
-		if run("settle", ""); w.heldStacks() != "" {
-			t.Fatalf("%s holds %s", commit, w.heldStacks())
+		w.Accept(accept.Intake{Source: "fleet", Bundle: b, Compared: true})
+		if run("settle", ""); heldStacks(w) != "" {
+			t.Fatalf("%s holds %s", commit, heldStacks(w))
 		}
 		return len(b.Stacks[0].Secrets) > 0
 	}
@@ -57,9 +58,9 @@ func TestDeployedCiphertextStaysUntilItChanges(t *testing.T) {
 		}
 	}
 	push("c1", "gitops.yaml", "stacks: [{name: shop, path: shop, keepEncrypted: true}]") // as release 0.12.0 deployed it
-	source, _ := w.view().Sources.Get("fleet")
+	source, _ := w.View().Sources.Get("fleet")
 	source.Value.Reading = 6
-	w.put(state.Put("fleet", source.Version, source.Value))
+	w.Put(state.Put("fleet", source.Version, source.Value))
 
 	if push("c1", "gitops.yaml", "") || push("c2", "shop/conf/other", "a") || push("c3", "shop/conf/other", "b") {
 		t.Error("the unchanged file is decrypted")

@@ -1,4 +1,4 @@
-package decide_test
+package accept_test
 
 import (
 	"fmt"
@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/gitopsd/gitopsd/fixtures/kit/world"
 	"github.com/gitopsd/gitopsd/reconcile/compat"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/volumes"
@@ -51,23 +52,23 @@ func TestIgnoredFileHoldsOnce(t *testing.T) {
 	} {
 		for _, isNew := range []bool{true, false} {
 			t.Run(fmt.Sprint(name, "/new=", isNew), func(t *testing.T) {
-				w, run := threeNodes(t)
+				w, run := world.ThreeNodes(t)
 				if !isNew {
-					w.pushFiles("c1", shopWith("init: true"))
+					pushFiles(w, "c1", shopWith("init: true"))
 					run("settle", "")
 				}
-				w.pushFiles("c2", shopIgnoring(c.keys, c.dir, c.patterns))
-				if got := w.heldStacks(); got != map[bool]string{true: "shop:input.missing"}[c.isHeld] {
+				pushFiles(w, "c2", shopIgnoring(c.keys, c.dir, c.patterns))
+				if got := heldStacks(w); got != map[bool]string{true: "shop:input.missing"}[c.isHeld] {
 					t.Fatalf("held are %q", got)
 				}
 				if c.isHeld {
-					w.approveHold("shop")
-					w.pushFiles("c2", shopIgnoring(c.keys, c.dir, c.patterns))
+					approveHold(w, "shop")
+					pushFiles(w, "c2", shopIgnoring(c.keys, c.dir, c.patterns))
 				}
 				for _, commit := range []string{"c3", "c4"} {
 					run("settle", "")
-					w.pushFiles(commit, shopIgnoring("hostname: "+commit+", "+c.keys, c.dir, c.patterns))
-					if got := w.heldStacks(); got != "" {
+					pushFiles(w, commit, shopIgnoring("hostname: "+commit+", "+c.keys, c.dir, c.patterns))
+					if got := heldStacks(w); got != "" {
 						t.Errorf("%s holds %q", commit, got)
 					}
 				}
@@ -81,19 +82,19 @@ func TestStoredFileEndsItsHold(t *testing.T) {
 		readOnlyConf, writableConf, `volumes: ["./conf/login.conf:/login.conf"]`, `volumes: ["./conf/login.conf:/login.conf:ro"]`,
 	} {
 		for _, isApproved := range []bool{false, true} {
-			w, run := threeNodes(t)
+			w, run := world.ThreeNodes(t)
 			files := shopIgnoring(keys, "shop", "conf/login.conf")
-			w.pushFiles("c1", files)
-			if w.heldStacks() == "" {
+			pushFiles(w, "c1", files)
+			if heldStacks(w) == "" {
 				t.Fatalf("%s is not held", keys)
 			}
 			if isApproved {
-				w.approveHold("shop")
-				w.pushFiles("c1", files)
+				approveHold(w, "shop")
+				pushFiles(w, "c1", files)
 				run("settle", "")
 			}
-			w.pushFiles("c1", files, manifest.NewStoredFile("shop", "conf/login.conf", []byte("x"), 0o644))
-			if got := w.heldStacks(); got != "" {
+			pushFiles(w, "c1", files, manifest.NewStoredFile("shop", "conf/login.conf", []byte("x"), 0o644))
+			if got := heldStacks(w); got != "" {
 				t.Errorf("%s, approved before: %t: held are %q", keys, isApproved, got)
 			}
 		}
@@ -101,36 +102,36 @@ func TestStoredFileEndsItsHold(t *testing.T) {
 }
 
 func TestIgnoredFileOnANodeHoldsNothing(t *testing.T) {
-	w, run := threeNodes(t)
-	w.pushFiles("c1", shopIgnoring(writableConf, "shop/conf", ""))
+	w, run := world.ThreeNodes(t)
+	pushFiles(w, "c1", shopIgnoring(writableConf, "shop/conf", ""))
 	run("settle", "")
 	written := volumes.WrittenFiles{Stack: "shop", Source: "conf", Files: []string{volumes.WrittenFileID("conf/ip_bans.yaml")}}
-	for node := range w.view().Nodes.All() {
-		w.put(volumes.Written.OnNode(node).Set(volumes.WrittenName("shop", "conf"), written))
+	for node := range w.View().Nodes.All() {
+		w.Put(volumes.Written.OnNode(node).Set(volumes.WrittenName("shop", "conf"), written))
 		break
 	}
-	if w.pushFiles("c2", shopIgnoring(writableConf, "shop/conf", "ip_bans.yaml")); w.heldStacks() != "" {
-		t.Errorf("held are %q", w.heldStacks())
+	if pushFiles(w, "c2", shopIgnoring(writableConf, "shop/conf", "ip_bans.yaml")); heldStacks(w) != "" {
+		t.Errorf("held are %q", heldStacks(w))
 	}
-	if w.pushFiles("c3", shopIgnoring(writableConf, "shop/conf", "ip_bans.yaml\nsecrets.yaml")); w.heldStacks() == "" {
+	if pushFiles(w, "c3", shopIgnoring(writableConf, "shop/conf", "ip_bans.yaml\nsecrets.yaml")); heldStacks(w) == "" {
 		t.Error("a file that no node has holds nothing")
 	}
 }
 
 func TestUpgradeHoldsNoStackForAnIgnoredFile(t *testing.T) {
-	w, run := threeNodes(t)
-	w.pushFiles("c1", shopIgnoring(readOnlyConf, ".", "")) // it records nothing, like release 0.12.0
+	w, run := world.ThreeNodes(t)
+	pushFiles(w, "c1", shopIgnoring(readOnlyConf, ".", "")) // it records nothing, like release 0.12.0
 	run("settle", "")
-	source, _ := w.view().Sources.Get("fleet")
+	source, _ := w.View().Sources.Get("fleet")
 	source.Value.Reading = 6
-	w.put(state.Put("fleet", source.Version, source.Value))
+	w.Put(state.Put("fleet", source.Version, source.Value))
 	for i, keys := range []string{readOnlyConf, "hostname: later, " + readOnlyConf} {
-		w.pushFiles(fmt.Sprint("c", i+1), shopIgnoring(keys, ".", "shop/conf/users"))
-		if run("settle", ""); strings.Contains(w.heldStacks(), "shop") {
-			t.Fatalf("step %d holds %s", i, w.heldStacks())
+		pushFiles(w, fmt.Sprint("c", i+1), shopIgnoring(keys, ".", "shop/conf/users"))
+		if run("settle", ""); strings.Contains(heldStacks(w), "shop") {
+			t.Fatalf("step %d holds %s", i, heldStacks(w))
 		}
 	}
-	if got := w.view().Sources.Ref("fleet").Value.Reading; got < compat.InputsReading {
+	if got := w.View().Sources.Ref("fleet").Value.Reading; got < compat.InputsReading {
 		t.Errorf("the source stays at reading %d, so nothing would ever wait", got)
 	}
 }
