@@ -73,6 +73,9 @@ func (w writer) task(o *Task) writer {
 	if o.Backup != "" {
 		w = w.key("backup").text(o.Backup)
 	}
+	if o.SkipsPreStart {
+		w = w.key("skipsPreStart").boolean(o.SkipsPreStart)
+	}
 	return append(w, '}')
 }
 
@@ -245,6 +248,9 @@ func (w writer) service(o *Service) writer {
 	if o.HasServed {
 		w = w.key("served").boolean(o.HasServed)
 	}
+	if o.PreStarted != "" {
+		w = w.key("preStarted").text(o.PreStarted)
+	}
 	if !o.InterruptedAt.IsZero() {
 		w = w.key("interruptedAt").time(o.InterruptedAt)
 	}
@@ -366,6 +372,7 @@ func equalService(a, b *Service) bool {
 		slices.Equal(a.Sharers, b.Sharers) &&
 		a.IsUndone == b.IsUndone &&
 		a.HasServed == b.HasServed &&
+		a.PreStarted == b.PreStarted &&
 		a.InterruptedAt.Equal(b.InterruptedAt)
 }
 

@@ -122,6 +122,8 @@ type Service struct {
 	// HasServed is set once a service that may be a worker has listened on or exposed a port, had a site, or passed the health
 	// check of its image. Until then, that check decides nothing.
 	HasServed bool `json:"served,omitempty" since:"15"`
+	// PreStarted is the latest spec that got past pre_start. Without it, even a rollback runs the steps.
+	PreStarted string `json:"preStarted,omitempty" since:"16"`
 	// InterruptedAt is the log time at which a hold stopped it after its part in an unfinished deployment had begun.
 	InterruptedAt time.Time `json:"interruptedAt,omitzero" since:"15"`
 }

@@ -59,6 +59,8 @@ type Task struct {
 	// Backup is the [Hold.Backup] for which the task's predecessor was stopped. A node that has no leader abandons that
 	// backup before it starts the task.
 	Backup string `json:"backup,omitempty" since:"12"`
+	// SkipsPreStart is set if the steps of pre_start have run for an earlier task.
+	SkipsPreStart bool `json:"skipsPreStart,omitempty" since:"16"`
 }
 
 // ReleaseOfTask is [View.ReleaseOf] for a task of the stack, which may name its own release.
@@ -174,6 +176,8 @@ type Report struct {
 	Outage Outage `json:"outage,omitzero" since:"14"`
 	// PassesImageCheck tells a task that passes the health check of its image from one that has no check.
 	PassesImageCheck bool `json:"passesImageCheck,omitempty" since:"15"`
+	// PreStarted is set once the task has steps of pre_start behind it, so that no later attempt runs them.
+	PreStarted bool `json:"preStarted,omitempty" since:"16"`
 }
 
 // Outage spans the failures of a task that follow each other closely. Its times are seconds on the node's clock.

@@ -48,7 +48,7 @@ var inPlacePaths = []string{
 	"containers[].health.interval", "containers[].health.timeout", "containers[].health.startPeriod",
 	"containers[].health.startInterval", "containers[].health.retries",
 	"frontends", "routes", "sleep", "containers[].probe.timing", "containers[].readiness.timing", "containers[].pullPolicy",
-	"containers[].dependsOn", "restartUnhealthy", "skipsPolling", "rollsBackAlone",
+	"networks[].omitsName", "containers[].dependsOn", "restartUnhealthy", "skipsPolling", "rollsBackAlone",
 	"containers[].restart", "allow", "srv", "containers[].logging.sink", "refusesOnUpdate",
 	"containers[].resources.memory", "containers[].resources.memorySwap", "containers[].resources.cpu",
 	"containers[].resources.pids", "containers[].resources.reserveMemory", "containers[].resources.reserveCPU",

@@ -76,6 +76,9 @@ type Container struct {
 	// InitContainer makes the container run to a successful exit before each start of the task's other containers,
 	// except those that it depends on (x-gitops: init).
 	InitContainer bool `json:"initContainer,omitzero"`
+	// PreStart marks an init container that is a step of pre_start. The steps run once for a version of the service,
+	// and not at each start.
+	PreStart bool `json:"preStart,omitzero" since:"16"`
 	// Optional means that the task works without the container, so that its exit or failed check is no failure.
 	Optional bool `json:"optional,omitzero" since:"8"`
 	// EndsRun makes a clean exit of the container complete a job's task, as that of the main container does.

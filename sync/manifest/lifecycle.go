@@ -29,6 +29,19 @@ func mapHooks(hooks []LifecycleHook, f func(string) string) []LifecycleHook {
 	return hooks
 }
 
+// HasPreStart reports whether the service has steps of pre_start.
+func (s *Service) HasPreStart() bool {
+	return slices.ContainsFunc(s.Containers, func(c Container) bool { return c.PreStart })
+}
+
+// ImageOwner returns the container whose image c runs: the main one for a step with the same image, and otherwise c.
+func (s *Service) ImageOwner(c *Container) *Container {
+	if c.PreStart && c.Image == s.Main().Image && c.Platform == s.Main().Platform {
+		return s.Main()
+	}
+	return c
+}
+
 // ContainerRef names a container of the same stack.
 type ContainerRef struct {
 	Service   string `json:"service"`
@@ -106,7 +119,8 @@ func reloadedPaths(s *Service) map[string]bool {
 	for i := range s.Containers {
 		c := &s.Containers[i]
 		for _, m := range c.Mounts {
-			if runsOnce := s.Job() || c.InitContainer; c.Reloads(m) && !runsOnce {
+			isInit := c.InitContainer && !c.PreStart // a step only inherits such a mount
+			if runsOnce := s.Job() || isInit; c.Reloads(m) && !runsOnce {
 				paths["containers["+c.Name+"].mounts["+m.Target+"].digest"] = true
 			}
 		}

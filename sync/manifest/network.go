@@ -45,6 +45,31 @@ type Attachment struct {
 	IPv6      string   `json:"ipv6,omitempty"`      // a fixed address; one replica only
 	Interface string   `json:"interface,omitempty"` // empty = eth0, eth1 and so on, by position
 	LinkLocal []string `json:"linkLocal,omitempty"` // additional addresses
+
+	// OmitsName is set by use_service_name_alias: false. See [Service.HasNameOn].
+	OmitsName bool `json:"omitsName,omitzero" since:"16"`
+}
+
+// HasNameOn reports whether the service is on a network, and its plain name resolves there.
+func (s *Service) HasNameOn(network string) bool {
+	at := slices.IndexFunc(s.Networks, func(a Attachment) bool { return a.Network == network })
+	if at < 0 || !s.Networks[at].OmitsName {
+		return at >= 0
+	}
+	namesContainer := func(c Container) bool { return c.ContainerName == s.Name }
+	isAlias := slices.Contains(s.Networks[at].Aliases, s.Name)
+	return isAlias || s.Hostname == s.Name || slices.ContainsFunc(s.Containers, namesContainer)
+}
+
+// AddressedNetworks returns the networks on which each task of the service gets an address.
+func (s *Service) AddressedNetworks() []Attachment {
+	switch {
+	case s.NetworkMode == "":
+		return s.Networks
+	case s.DNS.Network != "":
+		return []Attachment{{Network: s.DNS.Network}}
+	}
+	return nil
 }
 
 // DNS is the resolver configuration of a task.
@@ -58,6 +83,9 @@ type DNS struct {
 	Domain string `json:"domain,omitempty"`
 	// Aliases maps fully qualified names to the names that they stand for, as CNAME records do.
 	Aliases map[string]string `json:"aliases,omitempty"`
+	// Network is the network whose names and virtual IPs a task on the host's network uses. The task's address there is
+	// on no interface. It is only the source of connections to other nodes.
+	Network string `json:"network,omitempty" since:"16"`
 }
 
 // RuleEncryptedNetwork is the rule of the notice for a network that asks for encryption.

@@ -11,7 +11,7 @@ func (s *Stack) CanStartFirst(service *Service) bool {
 	hasMAC := slices.ContainsFunc(service.Networks, func(a Attachment) bool { return a.MAC != "" })
 	isLimited := service.Placement.MaxPerNode > 0 || s.Quota.Tasks > 0
 	isSingle := service.Single() || s.standbyOwner(service) != nil
-	if len(s.Obstacles(&plain)) > 0 || isSingle || hasHostPort || hasMAC || isLimited {
+	if len(s.Obstacles(&plain)) > 0 || isSingle || hasHostPort || hasMAC || isLimited || service.HasPreStart() {
 		return false
 	}
 	// Obstacles allows shared storage and work copies, which a database cannot open twice either.
