@@ -71,7 +71,8 @@ func (a *acceptance) findOutsideCaller(next data.User, name change.Holding, depl
 		hasOwn := slices.ContainsFunc(caller.Spec.Networks, func(at manifest.Attachment) bool {
 			return kept.has(change.Holding{Kind: name.Kind, Network: at.Network, Value: name.Value}, caller.Stack)
 		})
-		if hasOwn || change.Names(caller.Spec, name.Network) == nil || !a.v.Services.Has(caller.Key()) {
+		isAttached := slices.ContainsFunc(caller.Spec.Networks, func(at manifest.Attachment) bool { return at.Network == name.Network })
+		if hasOwn || !isAttached || !a.v.Services.Has(caller.Key()) {
 			continue
 		}
 		before, after := a.seenBy(caller, name.Network, deployed[name]), a.seenBy(caller, name.Network, kept[name])

@@ -121,3 +121,30 @@ func TestUpgradeKeepsTheRetriesOfASchedule(t *testing.T) {
 		}
 	}
 }
+
+// Up to reading 6, these keys were ignored with a notice.
+func TestUpgradeKeepsAStackWithoutItsIgnoredKeys(t *testing.T) {
+	const bound = "\nnetworks: {default: {driver_opts: {com.docker.network.bridge.host_binding_ipv4: 127.0.0.1}}}"
+	for notice, keys := range map[string]string{
+		"networks.default.driver_opts: com.docker.network.bridge.host_binding_ipv4 is ignored: put the address": "}}" + bound,
+		"use_service_name_alias: false is ignored: the service name always resolves":                            "networks: {default: {use_service_name_alias: false}}}}",
+		"pull_policy: daily is treated as missing; to update the image":                                         "pull_policy: daily}}",
+	} {
+		files := func(end string) map[string]string {
+			return map[string]string{"shop/compose.yaml": "services: {web: {image: web:1, ports: ['80:80'], " + end}
+		}
+		w := newSourceWorld(t)
+		w.pushFiles("c1", files("}}"))
+		source, stack := w.view().Sources.Ref("fleet").Value, w.view().Stacks.Ref("shop").Value
+		source.Reading = 6
+		stack.Wanted.Problems = []manifest.Problem{{Severity: manifest.Notice, Rule: "key-no-effect", Message: notice}}
+		w.put(state.Set("fleet", source), state.Set("shop", stack))
+		deployed := manifest.Hash(compat.FindDeployed(w.view(), "shop").Stack.Services)
+		for commit, want := range map[string]bool{"c1": true, "c2": false} {
+			b := compat.KeepDeployed(w.view(), w.renderFiles(commit, files(keys)), true)
+			if isKept := manifest.Hash(b.Stacks[0].Services) == deployed; isKept != want {
+				t.Errorf("%s, commit %s: kept: %t", notice, commit, isKept)
+			}
+		}
+	}
+}

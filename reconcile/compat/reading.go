@@ -47,7 +47,7 @@ func KeepDeployed(v *state.View, b *manifest.Bundle, isFirst bool) *manifest.Bun
 		isCompose := i >= 0 && b.Stacks[i].Format == ""
 		hadUnset := slices.ContainsFunc(old.Wanted.Problems, func(p manifest.Problem) bool { return p.Rule == "variable-unset" })
 		mayDiffer := !isCompose || found.UsesCommit || hadUnset || slices.ContainsFunc(b.Stacks[i].Services, isScheduledOnce)
-		if held == "" && src.Value.Reading >= composeReading && !mayDiffer {
+		if held == "" && src.Value.Reading >= composeReading && !mayDiffer && !hadIgnoredKeys(old) {
 			continue
 		}
 		notice := manifest.Problem{Severity: manifest.Notice, Rule: manifest.RuleKept, Stack: found.Name, Message: keptText}
@@ -74,6 +74,15 @@ func KeepDeployed(v *state.View, b *manifest.Bundle, isFirst bool) *manifest.Bun
 		}
 	}
 	return out
+}
+
+// hadIgnoredKeys reports whether a stack was deployed without a key that works from reading 7 on.
+func hadIgnoredKeys(s *state.Stack) bool {
+	return slices.ContainsFunc(s.Wanted.Problems, func(p manifest.Problem) bool {
+		isNamed := func(key string) bool { return strings.Contains(p.Message, key) }
+		keys := []string{"host_binding_ipv4 is ignored", "use_service_name_alias: false is ignored", "is treated as missing"}
+		return p.Rule == "key-no-effect" && slices.ContainsFunc(keys, isNamed)
+	})
 }
 
 func isScheduledOnce(s manifest.Service) bool {

@@ -71,6 +71,7 @@ func (c *converter) convertStack() bool {
 	c.builds(parts)
 	c.resolveSharing(parts)
 	c.join(parts)
+	c.checkIsolatedNetworks(parts)
 	awaited := findAwaited(parts)
 	c.Out.Services = slices.Grow(c.Out.Services, len(parts)) // spare capacity would stay in the render cache
 	for _, name := range sortedKeys(parts) {

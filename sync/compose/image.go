@@ -60,10 +60,7 @@ func (c *converter) pullPolicy(in types.ServiceConfig) string {
 			c.Notice(in.Name, "pull_policy", "the service has no build section, so its image is pulled")
 		}
 	case p == "daily" || p == "weekly" || p == types.PullPolicyRefresh || strings.HasPrefix(p, "every_"):
-		c.Notice(in.Name,
-			"pull_policy",
-			"pull_policy: %s is treated as missing; to update the image, change its tag or run `gitopsctl refresh`",
-			p)
+		return manifest.PullAlways // a tag is resolved only for an update, which is when Compose checks its age
 	default:
 		c.Refuse(in.Name, "pull_policy", "unknown value %q; use always, missing, never or build", p)
 	}

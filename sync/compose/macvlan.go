@@ -85,16 +85,6 @@ func (c *converter) bridgePools() {
 	}
 }
 
-// isMacvlanKey reports whether an attribute that other networks ignore belongs to a macvlan network.
-func isMacvlanKey(model map[string]any, path []string) bool {
-	if len(path) < 3 || path[0] != "networks" {
-		return false
-	}
-	networks, _ := model["networks"].(map[string]any)
-	network, _ := networks[path[1]].(map[string]any)
-	return network["driver"] == "macvlan" && slices.Contains(path[2:], "driver_opts")
-}
-
 // dropMacvlanPorts ignores the ports of a service that has only macvlan networks, as Docker does.
 func (c *converter) dropMacvlanPorts(s *manifest.Service) {
 	hasBridge := slices.ContainsFunc(s.Networks, func(a manifest.Attachment) bool { return !c.IsMacvlan(a) })

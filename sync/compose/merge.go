@@ -53,7 +53,7 @@ func (s *scanner) mergeFiles(ctx context.Context, in *render.Input, name string,
 		s.reportLoaderError(p, err)
 		return nil
 	}
-	s.reportUnsupported(model, unknown)
+	s.reportUnsupported(unknown)
 	delete(model, "version")
 	s.ReplaceCiphertext(model)
 	project, err = loader.ModelToProject(model, opts, details)
@@ -65,13 +65,10 @@ func (s *scanner) mergeFiles(ctx context.Context, in *render.Input, name string,
 }
 
 // reportUnsupported reports the attributes that are not on compose-go's allow list.
-func (s *scanner) reportUnsupported(model map[string]any, unknown []loader.UnsupportedAttribute) {
+func (s *scanner) reportUnsupported(unknown []loader.UnsupportedAttribute) {
 	seen := map[manifest.Problem]bool{}
 	for _, a := range unknown {
 		parts := a.Path.Parts()
-		if isMacvlanKey(model, parts) {
-			continue
-		}
 		a := answer(a.Path)
 		key := strings.Join(slices.DeleteFunc(slices.Clone(parts), func(p string) bool { return p == "[]" }), ".")
 		service := ""

@@ -41,7 +41,7 @@ func (c *converter) networks() {
 			refuse("driver", "driver %s is not supported; remove it, or use bridge, overlay or macvlan", in.Driver)
 		}
 		if in.Driver != "macvlan" {
-			c.networkOptions(key, in.DriverOpts)
+			c.networkOptions(key, in)
 		}
 		c.networkIPv6(in, &n)
 		if in.EnableIPv4 != nil && !*in.EnableIPv4 {
@@ -181,10 +181,7 @@ func (c *converter) attach(in types.ServiceConfig, p *part, key string, cfg *typ
 			a.Aliases = nil
 		}
 		c.attachmentKeys(p, key, cfg, &a)
-		if !cfg.ServiceNameAliasEnabled() {
-			c.Notice(in.Name, "networks."+key+".use_service_name_alias",
-				"use_service_name_alias: false is ignored: the service name always resolves")
-		}
+		a.OmitsName = !cfg.ServiceNameAliasEnabled()
 	}
 	c.used[decl.Name] = true
 	c.Out.Origins[in.Name+".networks["+decl.Name+"]"] = pos
@@ -214,13 +211,14 @@ func appProtocols(in types.ServiceConfig) (byPort map[string]string) {
 
 func (c *converter) ports(in types.ServiceConfig) []manifest.Port {
 	var out []manifest.Port
+	hostIP := c.defaultHostIP(in)
 	for _, p := range in.Ports {
 		target := strconv.Itoa(int(p.Target))
 		if p.Target == 0 || p.Target > 65535 {
 			c.Refuse(in.Name, "ports", "invalid port %s; use 1 to 65535", target)
 			continue
 		}
-		m := manifest.Port{HostIP: p.HostIP, Target: uint16(p.Target), Protocol: strings.ToLower(p.Protocol)}
+		m := manifest.Port{HostIP: cmp.Or(p.HostIP, hostIP), Target: uint16(p.Target), Protocol: strings.ToLower(p.Protocol)}
 		if m.Protocol == "tcp" {
 			m.Protocol = ""
 		}

@@ -4,7 +4,6 @@ import (
 	"net/netip"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/compose-spec/compose-go/v2/types"
@@ -12,7 +11,7 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// This file reads IPv6 settings, driver options and the less common keys of a network attachment.
+// This file reads IPv6 settings and the less common keys of a network attachment.
 
 // smallestSubnet6 leaves room for the low bits of a task's IPv4 address.
 const (
@@ -60,37 +59,10 @@ func (c *converter) networkIPv6(in types.NetworkConfig, n *manifest.Network) {
 	}
 }
 
-// networkOptions reports the options of a bridge or overlay network.
-func (c *converter) networkOptions(key string, options map[string]string) {
-	pos, _ := c.Locate("networks", key, "driver_opts")
-	for _, name := range sortedKeys(options) {
-		if name != "encrypted" {
-			c.Add(manifest.Notice, "key-no-effect", pos, "", "networks.%s.driver_opts: %s is ignored: %s",
-				key, name, driverOptionHint(name))
-		} else if on, err := strconv.ParseBool(options[name]); on || err != nil { // Swarm's own form has no value
-			c.Add(manifest.Notice, manifest.RuleEncryptedNetwork, pos, "",
-				"network %s is encrypted between nodes if the cluster uses the default overlay, WireGuard", key)
-		}
-	}
-}
-
-func driverOptionHint(name string) string {
-	switch name[strings.LastIndexByte(name, '.')+1:] {
-	case "mtu":
-		return "all networks share the overlay's MTU; set `gitopsd install --mtu`"
-	case "enable_icc":
-		return "use x-gitops allow to restrict traffic between services"
-	case "host_binding_ipv4":
-		return "put the address into each entry of ports"
-	case "enable_ip_masquerade":
-		return "outbound traffic has the node's address; use internal: true or a macvlan network"
-	}
-	return "Docker network driver options do not apply"
-}
-
 // attachmentKeys reads interface_name, link_local_ips and ipv6_address.
 func (c *converter) attachmentKeys(p *part, key string, cfg *types.ServiceNetworkConfig, a *manifest.Attachment) {
 	s, at := &p.service, "networks."+key+"."
+	c.attachmentOptions(s.Name, at+"driver_opts", cfg.DriverOpts)
 	if a.Interface = cfg.InterfaceName; a.Interface != "" {
 		isTaken := slices.ContainsFunc(s.Networks, func(b manifest.Attachment) bool { return b.Interface == a.Interface })
 		if isTaken || a.Interface == "lo" || !taskInterface.MatchString(a.Interface) || c.IsMacvlan(*a) && len(a.Interface) > 10 {

@@ -132,7 +132,7 @@ func TestReferenceOfComposeKeys(t *testing.T) {
 		`Every key of the Compose specification is supported, ignored with a notice ("no effect"), or an error that
 fails its stack ("refused"). Service keys appear without their prefix. See also [x-gitops](x-gitops.md).
 
-`+SupportTable()+`
+`+SupportTable()+ignoredSections()+`
 ## Limits
 
 A stack that exceeds a limit fails with the position of the cause. Its deployed version keeps running.

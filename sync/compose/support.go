@@ -124,7 +124,7 @@ var supportTable = []support{
 	{"services.*.models", refused, "", "models need Docker Model Runner; run the model server as a service"},
 	{"services.*.network_mode", works, "", "host, none, service:NAME, container:NAME of the same stack"},
 	{"services.*.networks", works, "* *.aliases *.gw_priority *.ipv4_address *.mac_address *.priority *.use_service_name_alias", ""},
-	{"services.*.networks.*.driver_opts", idle, "", "Docker network driver options do not apply"},
+	{"services.*.networks.*.driver_opts", works, "*", "see [network driver options](#network-driver-options)"},
 	{"services.*.networks.*.interface_name", works, "", ""},
 	{"services.*.networks.*.ipv6_address", works, "", "for one replica"},
 	{"services.*.networks.*.link_local_ips", works, "", "they reach tasks on the same node"},
@@ -143,7 +143,7 @@ var supportTable = []support{
 	{"services.*.privileged", works, "", "subject to policy"},
 	{"services.*.profiles", works, "", "enabled by `profiles:` in gitops.yaml or `COMPOSE_PROFILES` in .env"},
 	{"services.*.provider", refused, "", "providers run programs outside containers; remove the key"},
-	{"services.*.pull_policy", works, "", "always, missing, never, build"},
+	{"services.*.pull_policy", works, "", "always, missing, never, build; daily, weekly, every_DURATION and refresh act as always"},
 	{"services.*.pull_refresh_after", idle, "",
 		"images are not refreshed by age; change the tag or run `gitopsctl refresh`"},
 	{"services.*.read_only", works, "", ""},
@@ -180,7 +180,7 @@ var supportTable = []support{
 	{"networks", works, "*", ""},
 	{"networks.*.attachable", works, "", "always true; other stacks join with external: true"},
 	{"networks.*.driver", works, "", "bridge, overlay, macvlan (with driver_opts)"},
-	{"networks.*.driver_opts", works, "*", "encrypted, with the default overlay; others are ignored with a notice"},
+	{"networks.*.driver_opts", works, "*", "see [network driver options](#network-driver-options)"},
 	{"networks.*.enable_ipv4", works, "", "true"},
 	{"networks.*.enable_ipv6", works, "", "not on macvlan networks"},
 	{"networks.*.external", works, "name", "shared with other stacks"},
@@ -259,12 +259,15 @@ func SupportTable() string {
 	var b strings.Builder
 	b.WriteString("| Key | Supported | Notes |\n|---|---|---|\n")
 	for _, s := range supportTable {
-		key := strings.TrimPrefix(s.path, "services.*.")
-		key = strings.NewReplacer(".*", "", ".[]", "").Replace(key)
-		fmt.Fprintf(&b, "| `%s` | %s | %s |\n", key, s.verdict, s.note)
+		fmt.Fprintf(&b, "| `%s` | %s | %s |\n", s.key(), s.verdict, s.note)
 	}
 	fmt.Fprintf(&b, "| `x-gitops` | yes | on a service: %s; at the top level: %s |\n",
 		strings.Join(yamlfile.Keys(reflect.TypeFor[extension.Service]()), ", "), strings.Join(yamlfile.Keys(reflect.TypeFor[extension.Stack]()), ", "))
 	b.WriteString("| `x-*` | yes | free for your own use |\n")
 	return b.String()
+}
+
+// key returns the path as the reference writes it.
+func (s support) key() string {
+	return strings.NewReplacer(".*", "", ".[]", "").Replace(strings.TrimPrefix(s.path, "services.*."))
 }

@@ -50,6 +50,7 @@ func (l *Loader) assemble(plans []Plan, rendered []*Rendering) *manifest.Bundle 
 		}
 	}
 	problems = append(problems, checkSharedProjects(b)...)
+	problems = append(problems, checkJoinedNetworks(b)...)
 	l.linkPods(b, kept)
 	problems = append(problems, checkClaimsOfOtherStacks(b)...)
 	problems = append(problems, checkSharedPorts(b)...)

@@ -251,7 +251,7 @@ func (s *isolation) isolateNetworking(svc *manifest.Service) {
 		s.refuse(svc.Name, "a namespace of the host")
 	}
 	for i, a := range svc.Networks {
-		svc.Networks[i] = manifest.Attachment{Network: s.networkName(a.Network), Aliases: a.Aliases}
+		svc.Networks[i] = manifest.Attachment{Network: s.networkName(a.Network), Aliases: a.Aliases, OmitsName: a.OmitsName}
 	}
 	var ports manifest.Ports
 	for _, port := range svc.Ports {

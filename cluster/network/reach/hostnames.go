@@ -38,6 +38,9 @@ func (m *Manager) hostNameLines(a *converge.Assignment, services []endpoints.Ser
 		}
 		id := s.Manifest.Networks[0].Network
 		all := slices.DeleteFunc(append([]string{name, name + "." + a.Stack}, endpoints.Aliases(s.Manifest, id)...), isUnusable)
+		if !s.Manifest.HasNameOn(id) {
+			all = slices.DeleteFunc(all, func(own string) bool { return own == name })
+		}
 		addrs := endpoints.Addrs(m.localBackends(s), id)
 		if node, err := netip.ParseAddr(nodeAddr); len(addrs) == 0 && err == nil && publishesOwnPorts(s) {
 			addrs = []netip.Addr{node}

@@ -40,6 +40,7 @@ func (m *Manager) discovery(
 				reachable[id] = append(reachable[id], reached)
 			}
 			add := func(more []names.Record) {
+				more = withoutOmittedName(more, s, id)
 				if !s.IsSeenFrom(visible.machine, visible.overlays[id]) {
 					more = markElsewhere(more)
 				}

@@ -113,11 +113,15 @@ func (s *snapshot) endpointsOf(c *instance) map[string]*network.EndpointSettings
 	}
 	for _, attachment := range c.task.spec.Networks {
 		if addr := s.address(c.task, attachment.Network); addr.IsValid() {
+			aliases := attachment.Aliases
+			if !attachment.OmitsName {
+				aliases = append([]string{c.task.Service}, aliases...)
+			}
 			out[attachment.Network] = &network.EndpointSettings{
 				NetworkID:   networkIdentity(attachment.Network).id,
 				IPAddress:   cmp.Or(c.task.service.vips[attachment.Network], addr.Addr()),
 				IPPrefixLen: addr.Bits(),
-				Aliases:     append([]string{c.task.Service}, attachment.Aliases...),
+				Aliases:     aliases,
 			}
 		}
 	}

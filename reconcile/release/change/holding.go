@@ -57,10 +57,13 @@ func portHolding(p manifest.Port) Holding { return Holding{Kind: KindPort, Value
 
 func routeHolding(r *manifest.Route) Holding { return Holding{Kind: KindRoute, Value: r.Match("")} }
 
-// Names returns the name of a service and its aliases on a network, or nil if it is not attached to that network.
+// Names returns the names of a service on a network: its own, unless it omits that there, and its aliases.
 func Names(spec *manifest.Service, network string) []string {
-	if !isAttached(spec, network) {
+	switch {
+	case !isAttached(spec, network):
 		return nil
+	case !spec.HasNameOn(network):
+		return Aliases(spec, network)
 	}
 	return append([]string{spec.Name}, Aliases(spec, network)...)
 }
@@ -83,9 +86,12 @@ func hasUnqualifiedName(stack string, spec *manifest.Service, full string) bool 
 	taskPrefixes := []string{service + "-", stack + "-" + service + "-", stack + "_" + service + "_"}
 	isOfTask := prefix != task && slices.Contains(taskPrefixes, prefix)
 	isGenerated := slices.Contains([]string{stack + "_" + service, "stable." + service, "canary." + service}, name)
+	if isGenerated || isOfTask || full == service+"."+stack {
+		return len(spec.Networks) > 0 && !spec.Job()
+	}
 	return slices.ContainsFunc(Holdings(spec), func(h Holding) bool {
 		isDeclared := strings.EqualFold(h.Value, name) || strings.EqualFold(h.Value, full) || "tasks."+h.Value == full
-		return h.Network != "" && (isDeclared || isGenerated || isOfTask)
+		return h.Network != "" && isDeclared
 	})
 }
 
