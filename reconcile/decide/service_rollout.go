@@ -195,6 +195,7 @@ func (s *serviceDraft) hasUpdatedInPlace() bool { return len(s.inPlace) > 0 }
 
 // changeTasks applies the rollout's moves, and replaces the tasks that must leave their nodes.
 func (s *serviceDraft) changeTasks() {
+	trackPreStart(s.svc, s.slots)
 	s.item = append(s.item, s.stopDuplicates()...)
 	s.item = append(s.item, s.applyMoves(s.svc, s.target, s.slots, s.out.Moves, s.tendTasks(s.slots))...)
 	s.item = append(s.item, s.evacuate(s.svc, s.target, s.slots, s.out.Moves)...)

@@ -315,7 +315,9 @@ func (s *serviceRun) assignTask(
 	s.noteCreated(t, target)
 	s.noteSettled(t, target)
 	s.noteWorkCopies(target, node)
-	item := append(append(s.recordVolumes(node, target, m.Slot), kept...), state.PutRef(t.ID, 0, t))
+	newVolumes := s.recordVolumes(node, target, m.Slot)
+	t.SkipsPreStart = s.skipsPreStart(svc, target, len(newVolumes) > 0)
+	item := append(append(newVolumes, kept...), state.PutRef(t.ID, 0, t))
 	st := plan.TaskStep(plan.ActCreate, causeOf(m.Why), t, m.Why)
 	switch {
 	case m.Why.ID == rollout.ReasonUpdate, causeOf(m.Why) == plan.CauseHeal:

@@ -27,6 +27,11 @@ func (u *unit) weigh(n *yaml.Node) diag.Weight {
 				w.Bytes += splitCost(len(u.text(command)))
 			}
 		}
+		if steps := yamlfile.Child(n, preStartKey); steps != nil { // each inherits the rest of the service
+			own, copies := u.weigh(steps), min(len(yamlfile.Items(steps)), maxSteps)
+			w.Values += copies * max(w.Values-own.Values, 0)
+			w.Bytes += copies * max(w.Bytes-own.Bytes, 0)
+		}
 		u.weights[n] = w
 	}
 	return w
@@ -50,6 +55,9 @@ func (u *unit) textSize(n *yaml.Node) int {
 
 // checkServiceSize refuses an oversized service before the time is spent to render it.
 func (s *scanner) checkServiceSize(u *unit, name, service *yaml.Node) {
+	if steps := yamlfile.Items(yamlfile.Child(service, preStartKey)); len(steps) > maxSteps {
+		s.Stop(u.pos(steps[maxSteps]), "pre_start has more than %d steps; combine them", maxSteps)
+	}
 	size := 0
 	for _, key := range []string{"environment", "labels", "command", "entrypoint"} {
 		size += u.textSize(yamlfile.Child(service, key))

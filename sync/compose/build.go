@@ -77,8 +77,9 @@ func (c *converter) reportGitContext(in types.ServiceConfig) {
 		"a registry; to build it, %s", in.Image, fix)
 }
 
-// builds gives a build to each service that has one, and to each that runs another service's image.
-func (c *converter) builds(parts map[string]*part) {
+// builds gives a build to each service that has one, and to each that runs another service's image. It returns
+// the former by the image that they make.
+func (c *converter) builds(parts map[string]*part) map[string]*manifest.Container {
 	byImage := map[string]*manifest.Container{}
 	for _, name := range sortedKeys(parts) {
 		p, k := parts[name], parts[name].service.Main()
@@ -105,6 +106,7 @@ func (c *converter) builds(parts map[string]*part) {
 			k.Image, k.Builds, k.PullPolicy = from.Image, from.Builds, from.PullPolicy
 		}
 	}
+	return byImage
 }
 
 // refuseBuiltNames keeps a stack from naming the images that were built for another one.

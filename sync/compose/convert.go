@@ -68,9 +68,10 @@ func (c *converter) convertStack() bool {
 		parts[name] = p
 	}
 	c.links(parts)
-	c.builds(parts)
+	built := c.builds(parts)
 	c.resolveSharing(parts)
 	c.join(parts)
+	c.addSteps(parts, built)
 	c.checkIsolatedNetworks(parts)
 	awaited := findAwaited(parts)
 	c.Out.Services = slices.Grow(c.Out.Services, len(parts)) // spare capacity would stay in the render cache

@@ -40,6 +40,7 @@ var ignoredKeys = []ignoredKey{
 	{"ports", "with the host's network, or only macvlan", "Docker publishes nothing there either"},
 	{"ports", "the rest of a host range for one port", "fewer ports open"},
 	{"post_start", "privileged, also in pre_stop", "the hook has fewer privileges"},
+	{"pre_start", "a step's labels, mem_reservation and stop_grace_period", "a step serves no client, and uses the service's"},
 	{"pull_refresh_after", "", "pull_policy: refresh resolves the tag at every update, whatever its age"},
 	{"security_opt", "label", "Docker also sets SELinux labels only if its daemon has selinux-enabled"},
 	{"storage_opt", "", "it is a disk quota, and grants no access"},

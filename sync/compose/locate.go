@@ -15,6 +15,11 @@ import (
 // Locate returns the position of the longest prefix of a path of the merged model, in the last file that
 // sets it, and whether that prefix is the whole path.
 func (s *scanner) Locate(parts ...string) (manifest.Pos, bool) {
+	if len(parts) > 1 && parts[0] == "services" {
+		if step, isStep := s.steps[parts[1]]; isStep {
+			return s.locateInStep(step, parts[2:])
+		}
+	}
 	best, depth := manifest.Pos{}, -1
 	for i := len(s.tops) - 1; i >= 0; i-- {
 		if pos, d := s.tops[i].locate(parts, 0); d > depth {

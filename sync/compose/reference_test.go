@@ -118,6 +118,7 @@ func TestReferenceOfComposeKeys(t *testing.T) {
 		{"Nesting of variable defaults", variables.MaxNesting},
 		{"Lines in an env file", envfile.MaxLines},
 		{"References times line length, summed over an env file", envfile.MaxWork},
+		{"Steps of pre_start in a service", maxSteps},
 		{"Length of an extends chain", maxExtendsDepth},
 		{"YAML files in a stack", l.Units},
 		{"Services in a stack", l.Services},

@@ -26,6 +26,8 @@ type scanner struct {
 	reads  map[string]bool  // files that are included or extended
 	unread []byte           // the text of the files that could not be parsed
 
+	steps map[string]stepPlace // of pre_start, by the name of their container
+
 	homes map[string]string // data path of each mount source with ~ or outside the repository, by its expansion in compose-go
 	hosts map[string]bool   // absolute mount sources, as they are written
 	dirs  map[string]bool   // repository paths that a mount marks as a directory, by a trailing slash
@@ -35,7 +37,7 @@ type scanner struct {
 
 func newScanner(values *stackvalues.Resolver) *scanner {
 	return &scanner{
-		Resolver: values, known: map[string]*unit{}, reads: map[string]bool{},
+		Resolver: values, known: map[string]*unit{}, reads: map[string]bool{}, steps: map[string]stepPlace{},
 		homes: map[string]string{}, hosts: map[string]bool{}, dirs: map[string]bool{},
 	}
 }
@@ -66,6 +68,9 @@ func (s *scanner) checkUsed(u *unit) {
 			continue
 		}
 		s.checkService(u, name, kv[1])
+		for _, step := range yamlfile.Items(yamlfile.Child(kv[1], preStartKey)) {
+			s.checkService(u, name, step)
+		}
 		if !u.isWhole {
 			s.checkExtensions(u, kv[1], "services", name)
 		}

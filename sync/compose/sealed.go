@@ -76,13 +76,14 @@ func (s *scanner) addsWords(line, placeholder string) bool {
 // checkSealed reports whether a file uses sealed values only where they can stay sealed.
 func (s *scanner) checkSealed(u *unit) bool {
 	before := s.Errors
-	walkScalars(u.root, nil, func(n *yaml.Node, keys []string) {
+	walkScalars(u.root, nil, func(n *yaml.Node, written []string) {
+		keys := asServiceKeys(written)
 		recordPlainUses(s.Needs, u, n, keys)
 		if text := u.text(n); strings.Contains(text, sops.Marker) && sops.HasCiphertext([]byte(text)) {
 			s.Errorf(stackvalues.RuleSOPS, u.pos(n), stackvalues.CiphertextMessage)
 		}
 		for _, placeholder := range s.Sealed.Find(u.text(n)) {
-			field := strings.ReplaceAll(strings.Join(keys, "."), ".[]", "")
+			field := strings.ReplaceAll(strings.Join(written, "."), ".[]", "")
 			switch {
 			case !isSealable(keys):
 				s.RefuseSealed(placeholder, field, u.pos(n))

@@ -3,10 +3,12 @@ package compose
 import (
 	"fmt"
 	"reflect"
+	"slices"
 	"strings"
 	"sync"
 
 	"github.com/compose-spec/compose-go/v2/tree"
+	"github.com/compose-spec/compose-go/v2/types"
 
 	"github.com/gitopsd/gitopsd/sync/internal/extension"
 	"github.com/gitopsd/gitopsd/sync/internal/yamlfile"
@@ -137,8 +139,8 @@ var supportTable = []support{
 		"short and long syntax and ranges; published on every node unless mode is host or host_ip is set; " +
 			"a host range for one port publishes its first port; name is informational; app_protocol says whether deployments request the port"},
 	{"services.*.post_start", works, hookKeys, "with the container's capabilities; a failure on fresh files kills the container"},
-	{"services.*.pre_start", refused, "",
-		"use a separate service and depend on it with service_completed_successfully"},
+	{"services.*.pre_start", works, "[].per_replica",
+		"for one replica; a step shares the service's network and namespaces; see [lifecycle hooks](containers.md#lifecycle-hooks)"},
 	{"services.*.pre_stop", works, hookKeys, "with the container's capabilities; limited by stop_grace_period"},
 	{"services.*.privileged", works, "", "subject to policy"},
 	{"services.*.profiles", works, "", "enabled by `profiles:` in gitops.yaml or `COMPOSE_PROFILES` in .env"},
@@ -231,11 +233,19 @@ var accepted = sync.OnceValue(func() []tree.Path {
 			out = append(out, tree.Path(s.path+"."+k))
 		}
 	}
+	for _, p := range out { // a step of pre_start has the keys of a service's container
+		if rest, ok := strings.CutPrefix(string(p), "services.*."); ok {
+			if key, _, _ := strings.Cut(rest, "."); slices.Contains(types.ContainerSpecAttributes, key) {
+				out = append(out, tree.Path(stepPath+"."+rest))
+			}
+		}
+	}
 	return out
 })
 
 // answer finds what the table says of a path that is not accepted.
 func answer(p tree.Path) support {
+	p = tree.NewPath(asServiceKeys(p.Parts())...)
 	for _, s := range supportTable {
 		if s.verdict != works && p.Matches(tree.Path(s.path)) {
 			return s

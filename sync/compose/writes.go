@@ -24,7 +24,7 @@ func (c *converter) markWorkCopies() {
 				case !k.Reloads(*m):
 					m.ReadOnly, mounts = !mayWrite, append(mounts, m)
 					isWritten[m.Source] = isWritten[m.Source] || mayWrite
-				case mayWrite:
+				case mayWrite && !k.PreStart:
 					c.Add(manifest.Notice, "reload-read-only", c.Out.Origin(k.Name+".mounts["+m.Target+"]"), k.Name,
 						"%s is read-only, because it is updated while the task runs; add :ro", m.Target)
 				}

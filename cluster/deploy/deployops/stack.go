@@ -114,7 +114,7 @@ func (c *Commands) restartServices(
 		}
 		rollout.Restart(&next, r.Leader.Now().Log)
 		if spec := &target.Value.Service; r.Fresh {
-			next.Fresh = next.Restart
+			next.Fresh, next.PreStarted = next.Restart, ""
 		} else if spec.ContainerFiles == manifest.KeepFiles && (spec.Update.StartFirst || spec.BlueGreen != nil) {
 			startsFresh = append(startsFresh, name)
 		}

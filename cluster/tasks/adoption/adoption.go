@@ -81,6 +81,9 @@ func (h handlers) describeContainers(ctx context.Context, v *state.View, stack *
 	out.KeepsHostnames = true
 	for i := range stack.Services {
 		for _, c := range stack.Services[i].StartOrder() {
+			if c.PreStart { // Docker keeps no container for it
+				continue
+			}
 			mounts, err := h.mountsOf(ctx, out.DataRoot, stack, c)
 			if err != nil {
 				return err

@@ -31,7 +31,13 @@ func (j *Job) Create(ctx context.Context) (out Result) {
 		return Result{Err: err}
 	}
 	_ = os.RemoveAll(j.hookDir()) // of the previous attempt
-	return j.createContainers(ctx, ns, j.Task.Spec.CreateOrder())
+	return j.createContainers(ctx, ns, j.ofAttempt(j.Task.Spec.CreateOrder()))
+}
+
+// ofAttempt returns the containers that the attempt has.
+func (j *Job) ofAttempt(all []*manifest.Container) []*manifest.Container {
+	isSkipped := func(c *manifest.Container) bool { return c.PreStart && j.Action.SkipsPreStart }
+	return slices.DeleteFunc(slices.Clone(all), isSkipped)
 }
 
 // attach does all that [Job.Create] does without a look at the mounts.

@@ -77,7 +77,8 @@ func (j *Job) imageDigests(pulled map[string]runtime.Image) map[string]string {
 
 // hasRun reports whether the task has started before. Its attempt does not tell, because a reboot raises that too.
 func (j *Job) hasRun() bool {
-	return j.Action.Streak > 0 || j.Task.Last.StartedUnix > 0 || !j.Task.Done.IsZero()
+	hasRunSteps := j.Action.SkipsPreStart && !j.Task.SkipsPreStart
+	return hasRunSteps || j.Action.Streak > 0 || j.Task.Last.StartedUnix > 0 || !j.Task.Done.IsZero()
 }
 
 // prepareData passes on the result of a pull or creation.
@@ -92,7 +93,8 @@ func (j *Job) prepareData(ctx context.Context, out Result) Result {
 // keepDataBeforeStart fails only if the agent is exiting.
 func (j *Job) keepDataBeforeStart(ctx context.Context) error {
 	idOf := func(name string) string { return ContainerID(j.Task.ID, name, j.Task.Spec.Name, j.Action.Attempt) }
-	if j.DataKeeper == nil || j.hasRun() || !slices.Contains(j.Action.Containers, idOf(j.Task.Spec.StartOrder()[0].Name)) {
+	first := j.ofAttempt(j.Task.Spec.StartOrder())[0]
+	if j.DataKeeper == nil || j.hasRun() || !slices.Contains(j.Action.Containers, idOf(first.Name)) {
 		return nil
 	}
 	j.DataKeeper.BeforeStart(ctx, j.Task.Task, j.imageDigests(nil), func(name string) int {

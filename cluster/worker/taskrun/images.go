@@ -42,7 +42,7 @@ func (j *Job) withLogins(ctx context.Context) context.Context {
 
 // EnsureImage brings the image of a container to this node.
 func (j *Job) EnsureImage(ctx context.Context, c *manifest.Container) (runtime.Image, error) {
-	ctx = j.withLogins(ctx)
+	ctx, c = j.withLogins(ctx), j.Task.Spec.ImageOwner(c)
 	if c.Image == manifest.ScratchImage {
 		return runtime.ScratchImage(ctx, j.cfg.Images)
 	}

@@ -51,7 +51,8 @@ func readLayers(dir string) map[string]layerRecord {
 
 // claimLayer returns the name of the layer for a new container, or "" if it is not to be kept.
 func (j *Job) claimLayer(ctx context.Context, spec *runtime.ContainerSpec) (string, error) {
-	if _, canKeep := j.cfg.Runtime.(runtime.LayerKeeper); !canKeep || j.Task.Spec.ContainerFiles != manifest.KeepFiles {
+	_, canKeep := j.cfg.Runtime.(runtime.LayerKeeper)
+	if !canKeep || j.Task.Spec.ContainerFiles != manifest.KeepFiles || spec.Spec.PreStart {
 		return "", nil
 	}
 	j.layerLock.Lock()
@@ -91,6 +92,9 @@ func (j *Job) keepOwnLayers(ctx context.Context) {
 			continue
 		}
 		c, err := j.cfg.Runtime.Get(ctx, id)
+		if own := j.Task.Spec.Container(c.Labels[LabelContainer]); own != nil && own.PreStart {
+			continue
+		}
 		if err == nil {
 			rec := layerRecord{j.Task.Task, id, c.Labels[LabelContainer], c.Digest, j.Task.Spec, nil}
 			err = j.writeLayerRecord(filepath.Join(j.LayerDir(&j.Task.Task), id), manifest.Canonical(rec))

@@ -68,7 +68,7 @@ func (j *Job) rebindMounts(ctx context.Context) Result {
 	}
 	again := *j
 	var unstarted []*manifest.Container
-	for _, c := range j.Task.Spec.CreateOrder() {
+	for _, c := range j.ofAttempt(j.Task.Spec.CreateOrder()) {
 		now, err := j.cfg.Runtime.Get(ctx, idOf(c))
 		if err == nil && now.Phase == runtime.Created {
 			was := ToObserved(now)

@@ -88,6 +88,9 @@ func planValues(l *leaving, c checkout, stored *api.DepartingValues, claimed map
 	for _, s := range l.inputs.Stack.Services {
 		for _, c := range s.Containers {
 			p.planSecrets(c, variables, planned)
+			if c.PreStart { // it is no service, and inherits the overrides of its own
+				delete(p.serviceKeys, c.Name)
+			}
 			isLasting := !s.Job() && s.Restart.Condition != manifest.RestartNever && !c.InitContainer && !slices.Contains(l.Finished, s.Name)
 			if isLasting && slices.Contains(l.inputs.NoRestart, c.Name) {
 				p.serviceKeys[c.Name] = append(p.serviceKeys[c.Name], "restart: unless-stopped")

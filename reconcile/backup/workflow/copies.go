@@ -95,6 +95,9 @@ func recordUndo(v *state.View, op *volumes.Operation) (item state.Item) {
 		e.Value.SetAside = op.ID
 		e.Value.HostFiles = op.HostFiles()
 		svc.Value.Migrated = false
+		if !migration.IsCodeOnly(v, op.Stack, e.Value) {
+			svc.Value.PreStarted = "" // see repeatPreStart
+		}
 	}
 	if isKnown && (op.Error == "" || hasStoppedMigration) {
 		item = append(item, state.Put(op.Undoes, svc.Version, svc.Value))

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/operate/checkpoint"
 	"github.com/gitopsd/gitopsd/reconcile/release/images"
 	"github.com/gitopsd/gitopsd/reconcile/service/rollout"
@@ -146,6 +147,31 @@ func (p *planner) repeatJobs(op *volumes.Operation) (item state.Item) {
 		if undone[key] && !hasFailedUpdate && e.Value.Instead == "" {
 			rollout.Restart(&e.Value, p.now.Log)
 			e.Value.IsUndone = true
+			item = append(item, state.Put(key, e.Version, e.Value))
+		}
+	}
+	return item
+}
+
+// repeatPreStart has the users of restored data run their steps of pre_start with their next task.
+func (p *planner) repeatPreStart(op *volumes.Operation) (item state.Item) {
+	if op.Error != "" {
+		return nil
+	}
+	var users []string
+	for _, part := range op.Parts {
+		for _, vol := range part.Volumes {
+			users = append(users, coverage.UsersIn(p.v, op, part, vol)...)
+		}
+	}
+	isUser := func(key string) bool { return slices.Contains(users, key) }
+	for key, e := range p.v.Services.All() {
+		spec := p.v.ServiceSpec(e.Value.Target)
+		if e.Value.PreStarted == "" || spec.Job() || key == op.Undoes { // recordUndo writes that one
+			continue
+		}
+		if isUser(key) || slices.ContainsFunc(migration.DatabasesOf(p.v, lookup.StackName(key), spec), isUser) {
+			e.Value.PreStarted = ""
 			item = append(item, state.Put(key, e.Version, e.Value))
 		}
 	}

@@ -392,7 +392,8 @@ func (p *planner) recordOutcome(op *volumes.Operation) (item state.Item) {
 	case op.Kind == volumes.Backup:
 		item = p.recordBackup(op)
 	case op.Kind == volumes.Restore:
-		item = slices.Concat(p.recordRollback(op), recordUndo(p.v, op), renewIdentities(p.v, op), p.repeatJobs(op))
+		item = slices.Concat(p.recordRollback(op), recordUndo(p.v, op), renewIdentities(p.v, op), p.repeatJobs(op),
+			p.repeatPreStart(op))
 	case op.Rehearse:
 		item = append(p.recordRehearsal(op), recordDamage(p.v, op)...)
 	case op.Kind == volumes.Verify:

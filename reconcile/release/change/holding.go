@@ -98,7 +98,9 @@ func hasUnqualifiedName(stack string, spec *manifest.Service, full string) bool 
 // Aliases returns the additional names that a spec declares on a network, sorted.
 func Aliases(spec *manifest.Service, network string) (names []string) {
 	for i := range spec.Containers {
-		names = append(names, spec.Containers[i].ContainerName, spec.Containers[i].Name)
+		if c := &spec.Containers[i]; !c.PreStart {
+			names = append(names, c.ContainerName, c.Name)
+		}
 	}
 	if !manifest.Templated(spec.Hostname) {
 		names = append(names, spec.Hostname)

@@ -61,6 +61,9 @@ func CurrentDigest(v *state.View, stack, service string, c *manifest.Container) 
 		return ""
 	}
 	for _, hash := range []string{svc.Value.Target, svc.Value.Stable} {
+		if c.PreStart && isSameTag(v.ServiceSpec(hash).Container(service), c) { // see [manifest.Service.ImageOwner]
+			return PinOf(v, stack, hash, service)
+		}
 		if isSameTag(v.ServiceSpec(hash).Container(c.Name), c) {
 			return PinOf(v, stack, hash, c.Name)
 		}

@@ -190,6 +190,8 @@ type Action struct {
 	Name       string   // Renew: the container
 	Renewals   int      // Renew: see [Container.Renewals]
 	Renewal    Renewal  // Renew: for [Memory.NoteRenewal]
+	// SkipsPreStart leaves the steps of pre_start out of the attempt.
+	SkipsPreStart bool
 }
 
 // Input is the state that Next decides on.
@@ -231,7 +233,7 @@ func Next(in Input) Output {
 		if p.isFinalReport(rep.Attempt) && rep.Phase == a.Last.Phase && !rep.Released {
 			rep = a.Last // a rewrite, even in other words, would change the time at which the task is shown to have ended
 		}
-		rep.Node = in.Node
+		rep.Node, rep.PreStarted = in.Node, p.preStarted
 		out.Reports[a.ID] = rep
 	}
 	out.reap(in, assigned, byTask)

@@ -40,7 +40,7 @@ func (p *taskPlanner) planRestart(rep state.Report) state.Report {
 	case manifest.RestartOnFailure:
 		again = failure
 	}
-	if !again {
+	if !again || isStep(&p.a.Spec, c.Name) { // a migration that has failed halfway may do damage if it is repeated
 		rep.Phase = state.PhaseComplete
 		if failure {
 			rep.Phase = state.PhaseFailed
@@ -182,7 +182,9 @@ func (p *taskPlanner) countRestarts() int {
 // exitReason describes the exit of the container that ended an attempt.
 func (p *taskPlanner) exitReason(c Container, killed bool) state.Reason {
 	which := ""
-	if c.Init {
+	if isStep(&p.a.Spec, c.Name) {
+		which = " in its step " + c.Name
+	} else if c.Init {
 		which = " in its init container " + c.Name
 	} else if c.Name != p.a.Spec.Main().Name {
 		which = " in its container " + c.Name

@@ -22,14 +22,18 @@ type taskPlanner struct {
 	complete bool
 	// apart holds the joined services that are down without affecting the attempt. They are not in cur.
 	apart []Container
+	// preStarted is [state.Report.PreStarted].
+	preStarted bool
 }
 
 // findAttempt selects the containers of the newest attempt and returns its number, or 0 if there is
 // none.
 func (p *taskPlanner) findAttempt() (attempt int) {
 	p.cur, attempt = newest(p.all)
+	p.preStarted = p.isPreStarted()
+	steps := p.dropSteps()
 	p.separateJoined()
-	p.complete = len(p.cur)+len(p.apart) == len(p.a.Spec.Containers)
+	p.complete = len(p.cur)+len(p.apart)+steps == len(p.a.Spec.Containers)
 	isIncomplete := p.lacksCompletion() && !p.hasCompleted(attempt)
 	p.cur = slices.DeleteFunc(p.cur, func(c Container) bool { return p.isFinished(c) || isIncomplete && c.hasSucceeded() })
 	return attempt
@@ -60,7 +64,7 @@ func (p *taskPlanner) emit(v Verb, a Action) {
 		p.out.wake(p.in.Now.Add(settlePoll))
 		return
 	}
-	a.Verb, a.Task = v, p.a.ID
+	a.Verb, a.Task, a.SkipsPreStart = v, p.a.ID, p.preStarted
 	p.out.Actions = append(p.out.Actions, a)
 }
 

@@ -114,7 +114,11 @@ func hasNewImageOnFiles(v *state.View, t state.Task, old oldVersion) bool {
 func hasNewImageOnDatabase(v *state.View, t state.Task, old oldVersion) bool {
 	spec := v.ServiceSpec(t.Spec)
 	wasUsed := func(key string) bool { return slices.Contains(DatabasesOf(v, old.stack, v.ServiceSpec(old.hash)), key) }
-	return hasNewImage(v, t, spec.Main(), old) && slices.ContainsFunc(OwnDatabases(v, t.Stack, spec), wasUsed)
+	isNew := func(c manifest.Container) bool {
+		mayMigrate := c.Name == spec.Main().Name || c.PreStart
+		return mayMigrate && hasNewImage(v, t, &c, old)
+	}
+	return slices.ContainsFunc(spec.Containers, isNew) && slices.ContainsFunc(OwnDatabases(v, t.Stack, spec), wasUsed)
 }
 
 // ownFiles returns the mounts of a task whose data a new image may migrate.
@@ -209,6 +213,9 @@ func MigratingData(v *state.View, svc *state.Service, slots []rollout.Slot) stri
 			isStarting := runs && t.Done.IsZero() && !r.Ready() && !rollout.HasCrashed(r)
 			if t.Spec != svc.Target || t.Desired != state.DesiredRun || !isStarting {
 				continue
+			}
+			if converge.IsRunningStep(v.ServiceSpec(t.Spec), r) { // even with the deployed image, and on data elsewhere
+				return cmp.Or(dataAtRisk(v, t.Task, svc.Stable), "data in pre_start")
 			}
 			// The deployed image has got past its start if it listens, although in the wrong place.
 			if !t.FailAt.IsZero() && !hasAnyNewImage(v, t.Task, svc.Stable) {

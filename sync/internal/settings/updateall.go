@@ -100,7 +100,7 @@ func (a *assignment) coverAllImages() {
 		template, _ := e.parse()
 		for j := range stack.Services {
 			for _, c := range stack.Services[j].StartOrder() {
-				isCovered := !hasRule[[2]string{stack.Name, c.Name}] && e.covers(stack.Name, c)
+				isCovered := !c.PreStart && !hasRule[[2]string{stack.Name, c.Name}] && e.covers(stack.Name, c)
 				rule := e.ruleFor(template, stack.Name, c)
 				if isCovered && a.runsUpdate(index, rule) && !a.noteBuilt(index, stack.Name, c) {
 					b.Automation.ImageUpdates = append(b.Automation.ImageUpdates, rule)
