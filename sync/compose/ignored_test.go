@@ -20,7 +20,7 @@ type ignoredKey struct {
 
 // ignoredKeys has the idle keys of supportTable, and the values that the converter ignores with a notice.
 var ignoredKeys = []ignoredKey{
-	{"annotations", "", "runc takes no restriction from them"},
+	{"annotations", "", "they describe the container to its runtime, and grant no access"},
 	{"attach", "", "it only selects what a terminal prints"},
 	{"build", "cache_from, cache_to, tags, platforms, isolation, provenance, sbom", "the image is never pushed or exported"},
 	{"cgroup_parent", "", "it grants no access, and the service's own limits apply; those of the parent do not"},
@@ -33,7 +33,7 @@ var ignoredKeys = []ignoredKey{
 	{"hostname", "on a joined service, like dns and extra_hosts", "Docker rejects them there, and the joined network's apply"},
 	{"isolation", "", "Linux has only the default"},
 	{"logging", "other drivers", "logs stay on the node, and are sent nowhere"},
-	{"logging.options", "unknown ones", "they only change the format or buffering"},
+	{"logging.options", "unknown ones", "they change formats, buffering or client certificates; Loki's that mask, drop or proxy lines are refused"},
 	{"mem_swappiness", "with cgroup v2, like oom_kill_disable", "Docker discards them there too"},
 	{"network_mode", "bridge, default", "the service joins only its own stack, instead of all containers on docker0"},
 	{"networks", "beside the network host or none", "the service joins fewer networks"},

@@ -1,6 +1,7 @@
 package compose
 
 import (
+	"regexp"
 	"strconv"
 	"strings"
 
@@ -56,9 +57,23 @@ func (c *converter) logging(in types.ServiceConfig) manifest.Logging {
 	return out
 }
 
+// protectiveLogOptions matches the values of Loki's options that may mask, drop or reroute lines.
+var protectiveLogOptions = map[string]*regexp.Regexp{
+	"loki-pipeline-stages":     regexp.MustCompile(`\b(drop|output|replace|tenant)\b`),
+	"loki-pipeline-stage-file": regexp.MustCompile(`.`),
+	"loki-relabel-config":      regexp.MustCompile(`\b(drop|keep)\b`),
+	"loki-proxy-url":           regexp.MustCompile(`.`),
+}
+
 // shippedLogging reads a driver that ships logs. Mistakes are warnings, because earlier versions
 // deployed such files and the local log loses nothing.
 func (c *converter) shippedLogging(in types.ServiceConfig, driver string) manifest.Logging {
+	for _, option := range sortedKeys(protectiveLogOptions) {
+		if driver == manifest.LogLoki && protectiveLogOptions[option].MatchString(in.Logging.Options[option]) {
+			c.Report(manifest.Error, "key-refused", in.Name, "logging.options."+option, "logging.options.%s is not supported: "+
+				"all lines would go to loki-url unchanged; remove it, or point loki-url at a collector that applies it", option)
+		}
+	}
 	out, ignored, err := logsink.Parse(driver, in.Logging.Options, in.Labels)
 	if err != nil {
 		c.Report(manifest.Warn, "log-driver", in.Name, "logging.options", "logs are not sent to %s: %v", driver, err)

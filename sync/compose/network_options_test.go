@@ -138,3 +138,19 @@ func TestPullPoliciesWithAnAgeActAsAlways(t *testing.T) {
 		}
 	}
 }
+
+func TestLogOptionsThatHideLinesAreRefused(t *testing.T) {
+	t.Parallel()
+	for option, stacks := range map[string]int{
+		`loki-pipeline-stages: "- replace: {expression: 'token=(.*)', replace: x}"`: 0,
+		`loki-pipeline-stages: "- multiline: {firstline: '^2'}"`:                    1,
+		`loki-proxy-url: "http://proxy.test"`:                                       0,
+		`loki-batch-size: "400"`:                                                    1,
+	} {
+		b := loadText(t, "services: {a: {image: x, logging: {driver: loki, options: {loki-url: 'http://loki.test', "+option+"}}}}")
+		name, _, _ := strings.Cut(option, ":")
+		if text := problemText(b.Problems); len(b.Stacks) != stacks || !strings.Contains(text, name) {
+			t.Errorf("%s: %d stacks\n%s", option, len(b.Stacks), text)
+		}
+	}
+}
