@@ -47,7 +47,7 @@ func (r *Runtime) Describe(ctx context.Context, ref, platform string) (runtime.I
 	if err != nil {
 		return runtime.Image{}, r.registryError(ctx, err, tried, n)
 	}
-	if err := img.checkPlatform(n, platform, match); err != nil {
+	if err := img.checkPlatform(desc, n, platform, match); err != nil {
 		return runtime.Image{}, err
 	}
 	return runtime.Image{Ref: ref, Digest: desc.Digest.String(), Config: img.facts(), ID: img.id}, nil

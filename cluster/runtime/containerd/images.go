@@ -497,7 +497,7 @@ func (r *Runtime) facts(ctx context.Context, ref, dgst, platform string) (*image
 		}
 		return nil, missing(err)
 	}
-	if err := img.checkPlatform(n, platform, match); err != nil {
+	if err := img.checkPlatform(desc, n, platform, match); err != nil {
 		return nil, err
 	}
 	if _, err := r.client.SnapshotService(r.o.Snapshotter).Stat(ctx, chain); err != nil {
@@ -589,9 +589,10 @@ func readConfig(ctx context.Context, from content.Provider, desc ocispec.Descrip
 	return &f, identity.ChainID(f.RootFS.DiffIDs).String(), nil
 }
 
-// checkPlatform returns an error if the image is for another platform.
-func (f *imageFile) checkPlatform(n reference.Named, platform string, match platforms.MatchComparer) error {
-	if match.Match(f.Platform) {
+// checkPlatform returns an error if the image is for another platform. As in Docker, an index that offers the platform
+// is trusted, because cross-builds often leave another architecture in the configuration.
+func (f *imageFile) checkPlatform(top ocispec.Descriptor, n reference.Named, platform string, match platforms.MatchComparer) error {
+	if images.IsIndexType(top.MediaType) || match.Match(f.Platform) {
 		return nil
 	}
 	return permanent("image %s is for %s, not for %s", reference.FamiliarString(n), platforms.Format(f.Platform), platformName(platform))

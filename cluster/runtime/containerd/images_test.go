@@ -206,6 +206,21 @@ func TestPlatformThatAnImageLacks(t *testing.T) {
 	}
 }
 
+func TestIndexDecidesThePlatform(t *testing.T) {
+	n := newNode(t)
+	_, host := registry.Start(t, registry.Options{})
+	ref, img := n.push(host, image.Spec{
+		Name: "team/cross:1", Bare: true, Attested: true, ConfigArch: "s390x",
+		Files: map[string]image.File{"/only-here": {Content: t.Name()}},
+	})
+	if _, err := n.Describe(n.ctx, ref, ""); err != nil {
+		t.Error(err)
+	}
+	if _, err := n.Ensure(n.ctx, ref, img.Digest(), ""); err != nil {
+		t.Error(err)
+	}
+}
+
 func TestPullEndsWithItsContext(t *testing.T) {
 	n := newNode(t)
 	stuck := make(chan struct{})
