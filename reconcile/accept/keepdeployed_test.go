@@ -148,3 +148,18 @@ func TestUpgradeKeepsAStackWithoutItsIgnoredKeys(t *testing.T) {
 		}
 	}
 }
+
+// Up to reading 6, a restart_policy without a condition replaced restart with any.
+func TestUpgradeKeepsARestartPolicyWithoutCondition(t *testing.T) {
+	for commit, want := range map[string]manifest.RestartCondition{"c1": manifest.RestartAny, "c2": manifest.RestartNever} {
+		w := newSourceWorld(t)
+		w.pushFiles("c1", shopWith(`deploy: {restart_policy: {delay: 5s}}`))
+		source := w.view().Sources.Ref("fleet").Value
+		source.Reading = 6
+		w.put(state.Set("fleet", source))
+		b := w.renderFiles(commit, shopWith(`restart: "no", deploy: {restart_policy: {delay: 5s}}`))
+		if got := compat.KeepDeployed(w.view(), b, true).Stacks[0].Services[0].Restart.Condition; got != want {
+			t.Errorf("commit %s: it restarts %s, want %s", commit, got, want)
+		}
+	}
+}

@@ -46,7 +46,8 @@ func KeepDeployed(v *state.View, b *manifest.Bundle, isFirst bool) *manifest.Bun
 		i := slices.IndexFunc(b.Stacks, func(s manifest.Stack) bool { return s.Name == found.Name })
 		isCompose := i >= 0 && b.Stacks[i].Format == ""
 		hadUnset := slices.ContainsFunc(old.Wanted.Problems, func(p manifest.Problem) bool { return p.Rule == "variable-unset" })
-		mayDiffer := !isCompose || found.UsesCommit || hadUnset || slices.ContainsFunc(b.Stacks[i].Services, isScheduledOnce)
+		deployed := FindDeployed(v, found.Name).Stack
+		mayDiffer := !isCompose || found.UsesCommit || hadUnset || changesRestart(&deployed, &b.Stacks[i])
 		if held == "" && src.Value.Reading >= composeReading && !mayDiffer && !hadIgnoredKeys(old) {
 			continue
 		}
@@ -54,7 +55,6 @@ func KeepDeployed(v *state.View, b *manifest.Bundle, isFirst bool) *manifest.Bun
 		if !PredatesReading(v, old) {
 			notice.Message = correctedText
 		}
-		deployed := FindDeployed(v, found.Name).Stack
 		if i >= 0 { // otherwise it fails to render, and the notice only says that the comparison is still due
 			notice.Message += " (rendering " + manifest.Hash(&b.Stacks[i])[:12] + ")"
 			isChanged := !isFirst && strings.HasSuffix(held, ")") && held != notice.Message
@@ -85,8 +85,12 @@ func hadIgnoredKeys(s *state.Stack) bool {
 	})
 }
 
-func isScheduledOnce(s manifest.Service) bool {
-	return s.Schedule != nil && s.Restart.Condition == manifest.RestartNever
+// changesRestart reports whether a service gets another restart policy.
+func changesRestart(deployed, next *manifest.Stack) bool {
+	return slices.ContainsFunc(next.Services, func(s manifest.Service) bool {
+		was := deployed.Service(s.Name)
+		return was != nil && was.Restart != s.Restart
+	})
 }
 
 const keptText = "this version of gitopsd reads the stack's files differently; it stays as deployed until the next commit " +

@@ -94,7 +94,7 @@ func (c *converter) restart(in types.ServiceConfig, d *types.DeployConfig, job b
 	case "on-failure":
 		if attempts != "" {
 			n, err := strconv.Atoi(attempts)
-			if err != nil || n < 1 {
+			if err != nil || n < 0 { // 0 is no limit
 				c.Refuse(in.Name, "restart", "%q: use a number of attempts, such as on-failure:3", in.Restart)
 			}
 			out.MaxAttempts = n
@@ -103,12 +103,17 @@ func (c *converter) restart(in types.ServiceConfig, d *types.DeployConfig, job b
 		c.Refuse(in.Name, "restart", "unknown value %q; use no, always, on-failure or unless-stopped", in.Restart)
 	}
 	if r := d.RestartPolicy; r != nil {
-		out = manifest.RestartPolicy{Condition: manifest.RestartAny}
 		switch cond := manifest.RestartCondition(r.Condition); cond {
-		case "", manifest.RestartAny:
-		case manifest.RestartOnFailure, manifest.RestartNever:
+		case "": // the other keys complete restart
+			if in.Restart == "" {
+				out.Condition = manifest.RestartAny
+			}
+		case manifest.RestartAny, manifest.RestartOnFailure, manifest.RestartNever:
 			out.Condition = cond
+		case "no":
+			out.Condition = manifest.RestartNever
 		case "always", "unless-stopped":
+			out.Condition = manifest.RestartAny
 			c.Notice(in.Name, "deploy.restart_policy.condition",
 				"%s is a value of restart, not of restart_policy; it is treated as any", cond)
 		default:

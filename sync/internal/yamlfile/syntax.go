@@ -31,6 +31,7 @@ var syntaxHints = []struct {
 	{parser: "cannot start any token", hint: "an unquoted string cannot start with @, ` or %; quote it"},
 	{parser: "unknown anchor",
 		hint: "unknown alias; define its anchor with & first, or quote a string that starts with *"},
+	{parser: "comment without preceding whitespace", hint: "add a space before the # of the comment"},
 	{parser: "unknown escape", hint: `unknown escape sequence; use \\ for a backslash, or single quotes`},
 	{parser: "control characters", hint: "the file contains a control character; remove it"},
 }
