@@ -45,7 +45,8 @@
 // [Manager.SetBalancing] adds virtual IPs (vip.go) and the routing mesh (mesh.go). The mesh is the one exception to the
 // isolation above: a node may reach the published ports of tasks on other nodes. [Manager.ProbePeers] checks that the
 // overlay works and follows the path MTU (probe.go). [Manager.SetPolicy] filters connections (policy.go) and source
-// addresses (guard.go), and keeps the tasks of different machines apart (machines.go).
+// addresses (guard.go), and keeps the tasks of different machines apart (machines.go). A [HostClient] makes the host a
+// member of a network (vip_host.go).
 //
 // [Manager.SetWait] makes new connections wait in the namespace of a task that cannot answer yet (waiting.go).
 //

@@ -106,7 +106,7 @@ func (m *Manager) spec() tableSpec {
 			{name: "incoming", base: hook(nftables.ChainTypeNAT, nftables.ChainHookPrerouting, -110),
 				rules: append(m.vipIncomingRules(), jumpRule(meshIncomingChain), toPublished)},
 			{name: "internal-guard", base: hook(nftables.ChainTypeFilter, nftables.ChainHookInput, 0), rules: m.internalGuard()},
-			{name: "local", base: hook(nftables.ChainTypeNAT, nftables.ChainHookOutput, -110), rules: []ruleSpec{toPublished}},
+			{name: "local", base: hook(nftables.ChainTypeNAT, nftables.ChainHookOutput, -110), rules: []ruleSpec{jumpRule(hostVIPChain), toPublished}},
 			{name: publishChain, rules: append(dnsRedirectRules(), []ruleSpec{
 				{text: "address . protocol . port: chain of the service", exprs: toChain(hostPortSet, true)},
 				// Other loopback addresses belong to the host's services, such as systemd-resolved on 127.0.0.53.
@@ -136,6 +136,7 @@ func (m *Manager) spec() tableSpec {
 			{name: "outgoing", base: hook(nftables.ChainTypeNAT, nftables.ChainHookPostrouting, 90), rules: []ruleSpec{
 				jumpRule(meshProxiedChain),
 				{text: "from 127.0.0.0/8 to a network: masquerade", exprs: join(oif(ours), fromPrefix(netip.MustParsePrefix("127.0.0.0/8")), masquerade())},
+				jumpRule(hostSourceChain),
 				m.vipOutgoingRule(),
 				{text: "to a network: its chain", exprs: []expr.Any{&expr.Meta{Key: expr.MetaKeyOIFNAME, Register: 1},
 					&expr.Lookup{SourceRegister: 1, SetName: networkSet, IsDestRegSet: true}}},
@@ -165,6 +166,7 @@ func (m *Manager) spec() tableSpec {
 	m.specPeers(&spec)
 	m.specPorts(&spec)
 	m.specVirtualIPs(&spec)
+	m.specHostClients(&spec)
 	m.specMesh(&spec)
 	m.specPolicy(&spec)
 	return spec

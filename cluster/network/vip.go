@@ -50,6 +50,8 @@ type Balancing struct {
 	ProxyPort uint16
 	// Lost holds the addresses of lost nodes' tasks. TCP connections to them through a virtual IP are reset.
 	Lost []netip.Prefix
+	// HostClients lists the networks whose virtual IPs the host itself can use.
+	HostClients []HostClient
 }
 
 const (
@@ -177,26 +179,36 @@ func (m *Manager) specVirtualIPs(spec *tableSpec) {
 func (m *Manager) vipIncomingRules() []ruleSpec {
 	toVIP := join(iif(m.bridgePrefix()), payload(netDst), inSet(vipSet))
 	return []ruleSpec{
-		{text: "to a virtual IP: mark, its chain", exprs: join(toVIP, []expr.Any{
-			&expr.Meta{Key: expr.MetaKeyMARK, Register: 1},
-			maskWord(^uint32(vipMark), vipMark),
-			&expr.Meta{Key: expr.MetaKeyMARK, Register: 1, SourceRegister: true},
-			&expr.Meta{Key: expr.MetaKeyIIFNAME, Register: 1},
-			payloadTo(netDst, 2),
-			&expr.Lookup{SourceRegister: 1, SetName: vipMap, IsDestRegSet: true},
-		})},
+		{text: "to a virtual IP: mark, its chain", exprs: join(toVIP, toVIPChain(&expr.Meta{Key: expr.MetaKeyIIFNAME, Register: 1}))},
 		{text: "tcp to a virtual IP without backends: refuse",
 			exprs: join(toVIP, protocol(unix.IPPROTO_TCP), refuse(TCP))},
 		{text: "to a virtual IP without backends: refuse", exprs: join(toVIP, refuse(UDP))},
 	}
 }
 
+// toVIPChain marks a connection, and goes to the chain that its virtual IP has on a bridge. bridge loads that name.
+func toVIPChain(bridge expr.Any) []expr.Any {
+	return []expr.Any{
+		&expr.Meta{Key: expr.MetaKeyMARK, Register: 1},
+		maskWord(^uint32(vipMark), vipMark),
+		&expr.Meta{Key: expr.MetaKeyMARK, Register: 1, SourceRegister: true},
+		bridge,
+		payloadTo(netDst, 2),
+		&expr.Lookup{SourceRegister: 1, SetName: vipMap, IsDestRegSet: true},
+	}
+}
+
+// isBalanced matches the first packet of a connection that went through a virtual IP.
+func isBalanced() []expr.Any {
+	return join(ctBits(expr.CtKeySTATUS, ctDNAT), []expr.Any{
+		&expr.Meta{Key: expr.MetaKeyMARK, Register: 1}, maskWord(vipMark, 0), compare(expr.CmpOpNeq, make([]byte, 4)),
+	})
+}
+
 // vipOutgoingRule preserves the client address, unless the reply would then bypass the host: when a
 // task reaches itself, or a neighbor on a bridge without netfilter.
 func (m *Manager) vipOutgoingRule() ruleSpec {
-	balanced := join(ctBits(expr.CtKeySTATUS, ctDNAT), []expr.Any{
-		&expr.Meta{Key: expr.MetaKeyMARK, Register: 1}, maskWord(vipMark, 0), compare(expr.CmpOpNeq, make([]byte, 4)),
-	})
+	balanced := isBalanced()
 	if !m.bridgeNetfilter {
 		return ruleSpec{
 			text:  "through a virtual IP to another node: keep the source",

@@ -38,10 +38,10 @@ func (w *Worker) adoptNetworks(ctx context.Context) error {
 func (w *Worker) ensureNetworks(ctx context.Context, view *state.View, assigned []converge.Assignment) {
 	want := map[string]bool{}
 	for _, a := range assigned {
-		if a.Spec.NetworkMode != "" || a.Last.Released { // the subnet of a released run may go to another network
+		if a.Last.Released { // the subnet of a released run may go to another network
 			continue
 		}
-		for _, at := range a.Spec.Networks {
+		for _, at := range a.Spec.AddressedNetworks() {
 			want[at.Network] = true
 		}
 	}

@@ -44,14 +44,15 @@ func scope(node, network string, n state.Network) place {
 
 // addresses allocates an address for a new task on each of its networks.
 func (s *stackRun) addresses(node string, target *manifest.Service, m rollout.Move) (map[string]string, state.Reason) {
-	if len(target.Networks) == 0 || target.NetworkMode != "" {
+	networks := target.AddressedNetworks()
+	if len(networks) == 0 {
 		return nil, state.Reason{}
 	}
 	key := state.ServiceKey(s.name, target.Name)
-	out := make(map[string]string, len(target.Networks))
+	out := make(map[string]string, len(networks))
 	var nets []state.Network
 	var chosen []address.Subnet
-	for _, at := range target.Networks {
+	for _, at := range networks {
 		where := place{node, at.Network}
 		whole, why := s.networkFor(where, target, at.IPv4)
 		if why.ID != "" {
@@ -79,7 +80,7 @@ func (s *stackRun) addresses(node string, target *manifest.Service, m rollout.Mo
 		nets, chosen = append(nets, whole), append(chosen, address.Subnet{Prefix: prefix, Network: at.Network})
 		out[at.Network] = addr
 	}
-	for i, at := range target.Networks {
+	for i, at := range networks {
 		s.attach(place{node, at.Network}, nets[i], key, out[at.Network])
 	}
 	return out, state.Reason{}

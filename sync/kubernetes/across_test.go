@@ -169,3 +169,17 @@ func TestJobRunsAgainOnlyForItsOwnManifest(t *testing.T) {
 		t.Errorf("another image: %s", got)
 	}
 }
+
+func TestPodOnTheHostNetworkUsesServicesOnRequest(t *testing.T) {
+	for policy, wants := range map[string]bool{"ClusterFirstWithHostNet": true, "ClusterFirst": false, "Default": false} {
+		b := loadTwoStacks(t, `{apiVersion: apps/v1, kind: Deployment, metadata: {name: home}, spec: {selector: {matchLabels: {a: b}},
+  template: {metadata: {labels: {a: b}}, spec: {hostNetwork: true, dnsPolicy: `+policy+`, containers: [{name: c, image: x}]}}}}`,
+			deploymentIn("apps", "db"))
+		stack := &b.Stacks[0]
+		home := stack.Service("home")
+		usesCluster := len(stack.Networks) == 1 && home.DNS.Network == stack.Networks[0].Name && home.DNS.Domain != ""
+		if usesCluster != wants || home.NetworkMode != "host" || len(home.Networks) > 0 {
+			t.Errorf("%s: the pod has %+v, and its stack %+v", policy, home.DNS, stack.Networks)
+		}
+	}
+}

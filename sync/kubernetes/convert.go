@@ -235,7 +235,7 @@ func (c *converter) finish() {
 		if len(c.aliases) > 0 && w.DNS.Domain != "" {
 			w.DNS.Aliases = c.aliases
 		}
-		if len(w.Networks) > 0 {
+		if len(w.AddressedNetworks()) > 0 {
 			c.out.Networks = []manifest.Network{{Name: c.network, Key: "pods"}}
 		}
 		c.replacePorts(w)

@@ -331,13 +331,12 @@ func (c *converter) readPodNetwork(w *workload) {
 	if pod.get("hostNetwork").isTrue() {
 		w.NetworkMode, w.Hostname, w.Domainname = "host", "", ""
 		c.out.Origins[w.Name+".networkMode"] = pod.get("hostNetwork").pos()
-		if policy.str() == "ClusterFirstWithHostNet" {
-			policy.notice("has no effect; a pod on the host's network cannot resolve Services, so connect to a " +
-				"nodePort, or replace hostNetwork with hostPort")
+		if usesCluster = policy.str() == "ClusterFirstWithHostNet"; usesCluster {
+			w.DNS.Network = c.network
 		}
-		return
+	} else {
+		w.Networks = []manifest.Attachment{{Network: c.network}}
 	}
-	w.Networks = []manifest.Attachment{{Network: c.network}}
 	if !usesCluster {
 		return
 	}

@@ -15,7 +15,7 @@ import (
 func (m *Manager) hostNames(services []endpoints.Service, nodeAddr string) map[string]string {
 	byTask := map[string]string{}
 	for i := range m.pass.Assigned {
-		if a := &m.pass.Assigned[i]; a.Spec.NetworkMode == "host" {
+		if a := &m.pass.Assigned[i]; a.Spec.NetworkMode == "host" && a.Spec.DNS.Network == "" {
 			byTask[a.ID] = m.hostNameLines(a, services, nodeAddr)
 		}
 	}

@@ -133,12 +133,12 @@ func (m *Manager) Update(ctx context.Context, pass Pass) Result {
 	m.applyIPv6(ctx, ipv6)
 	m.applyBalancing(ctx, network.Balancing{
 		Block: block, VirtualIPs: vips, Exposed: exposed, ProxyPort: m.proxy.Port,
-		Lost: lostAddresses(view, peers), PublicMesh: publicMeshOf(view, block),
+		Lost: lostAddresses(view, peers), PublicMesh: publicMeshOf(view, block), HostClients: m.hostClients(services),
 	})
 	m.acknowledgeProxy()
 	m.applyPublished(ctx, append(published, m.dynamicPublications(assigned)...))
 	m.applyNames(ctx, network.Names{
-		Domain: m.cfg.Domain, Records: records, Clients: dnsClients(assigned), LANs: m.localLANs(view),
+		Domain: m.cfg.Domain, Records: records, Clients: append(dnsClients(assigned), m.hostDNSClients()...), LANs: m.localLANs(view),
 		Tasks: dnsNamespaces(assigned),
 	})
 	return Result{

@@ -192,7 +192,7 @@ func (j *Job) Hostname() string {
 // AttachNetworks creates the task's network namespace and returns its path, or "" for the host's.
 func (j *Job) AttachNetworks(ctx context.Context) (string, error) {
 	if j.Task.Spec.NetworkMode == "host" {
-		return "", nil
+		return "", j.NetworkErrs[j.Task.Spec.DNS.Network]
 	}
 	e, err := j.Endpoint()
 	if err != nil {

@@ -89,7 +89,7 @@ func (j *Job) resolvConf() string {
 	var b strings.Builder
 	dns := j.Task.Spec.DNS
 	var servers []string
-	for _, at := range j.Task.Spec.Networks {
+	for _, at := range j.Task.Spec.AddressedNetworks() {
 		if n, ok := j.Nets[at.Network]; ok {
 			servers = append(servers, n.Gateway.String())
 			break
@@ -98,7 +98,7 @@ func (j *Job) resolvConf() string {
 	// In Docker, "." means none of the host's search domains.
 	search := slices.DeleteFunc(slices.Clone(dns.Search), func(s string) bool { return s == "." })
 	options := dns.Options
-	if j.Task.Spec.NetworkMode == "" {
+	if j.Task.Spec.NetworkMode == "" || dns.Network != "" {
 		if dns.Domain == "" {
 			search = slices.Insert(search, 0, j.cfg.Domain) // service names win over dns_search
 		}

@@ -54,7 +54,7 @@ func selectedTasks(ip state.ClusterIP, s *Service) []Task {
 	if f == nil {
 		return nil
 	}
-	tasks := Filter(s.Tasks, func(t Task) bool { return t.Addrs[ip.Network] != "" && (f.Slot == 0 || f.Slot == t.Slot) })
+	tasks := Filter(s.Tasks, func(t Task) bool { return t.Addr(ip.Network).IsValid() && (f.Slot == 0 || f.Slot == t.Slot) })
 	for i := range tasks {
 		if tasks[i].Manifest.Frontend(ip.Name) == nil && s.Manifest.Frontend(ip.Name) != nil {
 			tasks[i].Manifest = s.Manifest // its own spec has no ports for this address

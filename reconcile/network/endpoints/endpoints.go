@@ -58,6 +58,9 @@ func (t Task) ListensNowhere() bool { return t.listensNowhere }
 
 // Addr returns the task's address on a network, or the zero Addr if it has none.
 func (t Task) Addr(network string) netip.Addr {
+	if t.Manifest != nil && t.Manifest.DNS.Network != "" { // nothing listens on the address of such a task
+		return netip.Addr{}
+	}
 	addr, _ := netip.ParseAddr(t.Addrs[network])
 	return addr
 }

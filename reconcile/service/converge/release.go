@@ -8,7 +8,7 @@ import (
 // whose addresses the leader has taken.
 func (p *taskPlanner) isHistory() bool {
 	isRecorded := p.a.Spec.Schedule != nil && !p.a.Ended.IsZero()
-	isDetached := len(p.a.Spec.Networks) > 0 && p.a.Spec.NetworkMode == "" && len(p.a.Addrs) == 0
+	isDetached := len(p.a.Spec.AddressedNetworks()) > 0 && len(p.a.Addrs) == 0
 	return (isRecorded || isDetached) && p.a.Last.HasFinished()
 }
 
