@@ -222,7 +222,7 @@ const overlayOfTests = "vxlan on port 4789"
 // word has a cluster make a token.
 func (m *machine) word(role state.Role) trust.Token {
 	m.w.t.Helper()
-	res, err := m.Operate(m.w.t.Context(), api.Operation{Kind: api.OpTokenCreate, ID: api.NewRequestID(), Role: role, Actor: "ann"})
+	res, err := m.Operate(m.w.t.Context(), api.Operation{Kind: api.OpTokenCreate, ID: api.NewRequestID(), Role: role, Pool: true, Actor: "ann"})
 	if err != nil {
 		m.w.t.Fatal(err)
 	}

@@ -24,6 +24,7 @@ type TokenInfo struct {
 	UsedAt      time.Time  `json:"usedAt,omitzero"`
 	Restricted  bool       `json:"restricted,omitempty"`
 	OutsidePool bool       `json:"outsidePool,omitempty"`
+	Secondary   bool       `json:"secondary,omitempty"`
 }
 
 // tokensOf lists the join tokens, oldest first.
@@ -32,7 +33,7 @@ func tokensOf(v *state.View) []TokenInfo {
 	for id, e := range v.Tokens.All() {
 		t := e.Value
 		out = append(out, TokenInfo{
-			ID: id, Role: t.Role, Restricted: t.Restricted, OutsidePool: t.OutsidePool,
+			ID: id, Role: t.Role, Restricted: t.Restricted, OutsidePool: t.OutsidePool, Secondary: t.Secondary,
 			Made: t.Made, By: t.By, Expires: t.Expires,
 			UsedBy: t.UsedBy, UsedByName: nodeName(v, t.UsedBy), UsedAt: t.UsedAt,
 		})

@@ -190,8 +190,6 @@ func validateTokenCreate(op Operation) error {
 		return Invalidf("unknown node role %q: use server or worker", clip.Marked(string(op.Role), 100))
 	case op.Restricted && op.Role == state.RoleServer:
 		return Invalidf("a server cannot be restricted: use --role worker, or omit --restricted")
-	case op.Pool && !op.Restricted:
-		return Invalidf("every node that is not restricted is in the pool: add --restricted, or omit --pool")
 	case op.TTL != 0 && (op.TTL < minTokenTTL || op.TTL > maxTokenTTL):
 		return Invalidf("join token TTL %s is out of range: use %s to %s", op.TTL, minTokenTTL, maxTokenTTL)
 	}

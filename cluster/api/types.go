@@ -103,7 +103,8 @@ type Operation struct {
 	User    string            `json:"user,omitempty"`   // of a registry; empty = the password is an identity token
 	// Restricted limits the worker that joins with the token to its own tasks and to reading status.
 	Restricted bool `json:"restricted,omitempty"`
-	// Pool lets a restricted worker take any task. Otherwise it gets only the services that select it.
+	// Pool lets a worker take any task and open all published ports. Otherwise it is secondary, or if it is restricted,
+	// gets only the services that select it.
 	Pool bool `json:"pool,omitempty"`
 	// Network is the payload of network.enable.
 	Network NetworkSpec `json:"network,omitzero"`
@@ -178,6 +179,8 @@ type Result struct {
 	Secret   Word              `json:"secret,omitempty"`  // token.create: what the new machine shows; told this once
 	Address  string            `json:"address,omitempty"` // token.create: where it joins, host:port
 	Overlay  string            `json:"overlay,omitempty"` // token.create: as in "vxlan on port 7442"
+	// Share says which tasks and ports the worker of a new join token gets.
+	Share string `json:"share,omitempty"`
 	// Local is set if the node has carried out a restart, stop or start by itself, without a log entry.
 	Local bool `json:"local,omitempty"`
 	// MissingDependencies lists, with commas, the services that a one-off task depends on and that do not run.

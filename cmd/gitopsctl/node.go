@@ -139,6 +139,9 @@ func (c *cli) showNode(ctx context.Context, ref string) error {
 	if n.OutsidePool {
 		role += ", outside the pool"
 	}
+	if n.Secondary {
+		role += ", joined without --pool"
+	}
 	for _, row := range [][2]string{
 		{"id", n.ID}, {"state", presence}, {"role", role}, {"availability", n.State()},
 		{"platform", n.Platform}, {"version", n.Version},

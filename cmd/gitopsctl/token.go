@@ -33,8 +33,13 @@ only once, and anyone who has it can join.
 
 Servers vote in Raft; use 1, 3 or 5. Workers do not vote. Both run tasks.
 
-Root on a server or an ordinary worker is an administrator of the whole cluster, and
-each opens all published ports. Use --restricted for a rented machine: it can only report
+A worker is like a second Docker host. It gets a Compose service with one replica only if Git,
+the service's files, a drain or a lack of room send it there, and opens its ports only then. It
+serves no routes. With --pool, or in a cluster that relies on every node, such as one with three
+servers or a floating address, it takes any task and opens all published ports, as a server does.
+
+Root on a server or an ordinary worker is an administrator of the whole cluster.
+Use --restricted for a rented machine: it can only report
 on its own tasks and read status. It gets only the stacks that are listed for it and the
 services that select it by name or node label, unless you add --pool.
 
@@ -60,6 +65,9 @@ Exit codes: 0 success, 2 error.`,
 				report.CleanLine(string(res.Secret)), overlayFlags(res.Overlay), c.clusterFlag(ctx))
 			c.note("Run this as root on the new machine to join it as a %s. The token works once and expires at %s.",
 				role, c.now().Add(ttl).UTC().Format(time.RFC3339))
+			if res.Share != "" {
+				c.note("%s", report.CleanLine(res.Share))
+			}
 			if state.Role(role) == state.RoleServer {
 				c.noteServers(ctx)
 			}
@@ -68,7 +76,7 @@ Exit codes: 0 success, 2 error.`,
 	}
 	cmd.Flags().StringVar(&role, "role", string(state.RoleWorker), "`role` of the new node: server or worker")
 	cmd.Flags().BoolVar(&restricted, "restricted", false, "limit the worker to what Git names for it, and to reading status")
-	cmd.Flags().BoolVar(&pool, "pool", false, "let a restricted worker take any task")
+	cmd.Flags().BoolVar(&pool, "pool", false, "let the worker take any task and open all published ports")
 	cmd.Flags().BoolVar(&install, "install", false, "print a command that installs the service")
 	cmd.Flags().DurationVar(&ttl, "ttl", time.Duration(api.TokenTTL),
 		"expire the token after this `duration` (1m to 168h)")

@@ -366,6 +366,9 @@ func (w *world) Operate(ctx context.Context, op api.Operation) (api.Result, erro
 		item = append(item, state.Set("abcd2345", t))
 		cluster, _ := v.Clusters.Get("cluster")
 		res.Overlay = cluster.Value.Overlay
+		if op.Pool {
+			res.Share = "It takes any task."
+		}
 		res.Secret, res.Address = api.Word("gitopsd1-"+string(role)+"-root-s3cr3t-sum"), "10.0.0.1:7946"
 	case api.OpTokenRemove:
 		item = append(item, state.Change{Table: "tokens", Key: op.Token, Force: true})

@@ -154,7 +154,8 @@ func (s *serviceRun) chooseForGroup(ask schedule.Ask, linked []data.User, slot i
 		}
 	}
 	ask.Instead = s.slotOccupants(s.key, slot)
-	for _, ask.Spec = range []*manifest.Service{&whole, &constrained} {
+	for _, spec := range []*manifest.Service{&whole, &constrained} {
+		ask.Narrow(spec)
 		if node := s.placePreferringCurrent(ask, slot).Node; node != "" {
 			return node
 		}

@@ -232,7 +232,7 @@ func (s *serviceRun) pickNode(ask schedule.Ask, slot int, choice machine.Choice,
 	limited := *ask.Spec
 	among := "node.id in " + strings.Join(choice.Nodes, "|")
 	limited.Placement.Constraints = append(slices.Clone(limited.Placement.Constraints), among)
-	ask.Spec = &limited
+	ask.Narrow(&limited)
 	ask.Home = ""
 	return cmp.Or(s.chooseForGroup(ask, linked, slot), choice.Nodes[0])
 }

@@ -26,11 +26,12 @@ func (s *serviceRun) neighbors(user *machine.Service, slot int) (all []machine.N
 	if user.Spec.NetworkMode == "host" { // a proxy reaches it only on its own node
 		all = append(all, proxies...)
 	}
-	all = slices.Concat(all, deciding, others, proxies)
+	likely := slices.Concat(others, proxies)
 	if node := s.mainNodeOfSource(); node != "" {
-		all = append(all, machine.Neighbor{Node: node, Why: "most host paths of its source are there"})
+		likely = append(likely, machine.Neighbor{Node: node, Why: "most host paths of its source are there"})
 	}
-	return all
+	likely = slices.DeleteFunc(likely, func(n machine.Neighbor) bool { return s.v.IsSecondaryFor(n.Node, user.Spec) })
+	return slices.Concat(all, deciding, likely)
 }
 
 // nodesOfStack returns the nodes to which the other services of the stack are tied. Those of a service that was just

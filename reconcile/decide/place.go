@@ -204,6 +204,14 @@ func (s *serviceRun) placePreferringCurrent(ask schedule.Ask, slot int) schedule
 	return s.board().Place(ask)
 }
 
+// spillsOver reports whether a slot would newly go to a secondary worker only because no other node has room.
+func (s *serviceRun) spillsOver(ask schedule.Ask, slot int, node string) bool {
+	if ask.Node != "" || ask.Home != "" || !s.v.IsSecondaryFor(node, ask.Spec) {
+		return false
+	}
+	return !slices.ContainsFunc(s.slotOccupants(s.key, slot), func(h schedule.Held) bool { return h.Node == node })
+}
+
 // inactiveHome explains that a slot's data is on a drained or paused node. It returns the zero Reason otherwise.
 func (s *serviceRun) inactiveHome(ask schedule.Ask, slot int) state.Reason {
 	e, _ := s.v.Nodes.Get(ask.Home)

@@ -172,8 +172,11 @@ func (s *serviceRun) createTask(svc *state.Service, target *manifest.Service, m 
 	}
 	place := s.placeInSlot(&ask, &m, svc, urgent)
 	takesOver := false
-	if place.Node == "" && len(s.outgoingTasks()) > 0 && !s.isKept {
-		if next := s.placeWithoutOutgoing(ask); next.Node != "" {
+	lacksRoom := place.Node == "" || s.spillsOver(ask, m.Slot, place.Node)
+	if lacksRoom && len(s.outgoingTasks()) > 0 && !s.isKept {
+		next := s.placeWithoutOutgoing(ask)
+		isBetter := place.Node == "" || !s.v.IsSecondary(next.Node)
+		if next.Node != "" && isBetter {
 			place, takesOver = next, true
 		}
 	}

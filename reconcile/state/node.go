@@ -81,6 +81,8 @@ type Node struct {
 	Restricted bool `json:"restricted,omitempty"`
 	// OutsidePool marks a restricted worker that gets only the services that select it, and no default backup.
 	OutsidePool bool `json:"outsidePool,omitempty" since:"15"`
+	// Secondary marks a worker that has joined without --pool or --restricted; see [View.IsSecondary].
+	Secondary bool `json:"secondary,omitempty" since:"16"`
 	// Unreachable lists the IDs of the nodes that this node cannot reach over the overlay, sorted. Format 5.
 	Unreachable []string `json:"unreachable,omitempty"`
 	// StuckCause is the code for Stuck; see [Node.StuckBy].

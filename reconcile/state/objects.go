@@ -153,6 +153,8 @@ type Token struct {
 	Restricted bool `json:"restricted,omitempty"`
 	// OutsidePool becomes [Node.OutsidePool].
 	OutsidePool bool `json:"outsidePool,omitempty" since:"15"`
+	// Secondary becomes [Node.Secondary].
+	Secondary bool `json:"secondary,omitempty" since:"16"`
 }
 
 // Removed is a node that was taken out of the cluster, by its id. Its certificate is refused until

@@ -40,6 +40,7 @@ func (c commands) createToken(ctx context.Context, r feature.Request) (api.Resul
 	}
 	cluster, _ := c.View().Clusters.Get("cluster")
 	res.Secret, res.Address, res.Overlay = secret, c.Address, cluster.Value.Overlay
+	res.Share = membership.DescribeShare(c.View(), r.Operation)
 	return res, c.Member.AwaitPort(ctx)
 }
 

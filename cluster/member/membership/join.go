@@ -143,6 +143,7 @@ func (rg Registrar) nodeChange(v *state.View, c trust.Candidate, token state.Tok
 	if cert := e.Value.Certificate; cert == nil || rg.cfg.Now().Before(cert.Ends) {
 		node, err := rg.newNode(v, c, token.Role)
 		node.Restricted, node.OutsidePool = token.Restricted, token.OutsidePool
+		node.Secondary = token.Secondary
 		return state.Put(c.Node, 0, node), err
 	}
 	if roleOf(e.Value) != trust.Role(token.Role) || e.Value.Restricted != token.Restricted {

@@ -129,6 +129,7 @@ func copyProtectedFields(record *state.Node, was state.Node) {
 	// Set by operators and the leader.
 	record.Labels, record.Availability, record.Gone = was.Labels, was.Availability, was.Gone
 	record.Restricted, record.OutsidePool = was.Restricted, was.OutsidePool
+	record.Secondary = was.Secondary
 	record.Unheard = was.Unheard
 	if was.Restricted {
 		// Placement constraints match these, so changing them could attract tasks and their secrets.

@@ -30,6 +30,7 @@ func (l *Leader) NewToken(op api.Operation) (Change, api.Word, error) {
 		By:          op.Actor,
 		Restricted:  op.Restricted,
 		OutsidePool: op.Restricted && !op.Pool,
+		Secondary:   isSecondary(l.View(), op),
 	}
 	kind := string(role)
 	if op.Restricted {
@@ -38,6 +39,31 @@ func (l *Leader) NewToken(op api.Operation) (Change, api.Word, error) {
 	message := fmt.Sprintf("one node can join as a %s until %s with token %s", kind,
 		stored.Expires.Format(time.RFC3339), token.ID())
 	return Change{Message: message, Item: state.Item{state.Put(token.ID(), 0, stored)}}, api.Word(token.Word()), nil
+}
+
+// isSecondary reports whether a new token is for a secondary worker. A log that older nodes share cannot store that.
+func isSecondary(v *state.View, op api.Operation) bool {
+	token := state.Token{Secondary: op.Role != state.RoleServer && !op.Restricted && !op.Pool}
+	return state.ForFormat(&token, v.Format).Secondary
+}
+
+// DescribeShare says which tasks and ports the worker of a new token gets. It returns "" for a server.
+func DescribeShare(v *state.View, op api.Operation) string {
+	const pooled = "It takes any task and opens all published ports"
+	switch reliance := v.RelianceOnEveryNode(); {
+	case op.Role == state.RoleServer:
+		return ""
+	case op.Pool:
+		return pooled + "."
+	case op.Restricted:
+		return "It runs only what Git names for it, and opens only those ports."
+	case !isSecondary(v, op):
+		return pooled + ", because some nodes run an older release."
+	case reliance != "":
+		return pooled + ", because the cluster has " + reliance + "."
+	}
+	return "It gets a Compose service with one replica only when needed, opens its ports only then, and serves no routes. " +
+		"With --pool, it would take any task and open all ports."
 }
 
 // RemoveToken prepares the removal of a join token.

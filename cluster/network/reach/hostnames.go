@@ -42,7 +42,7 @@ func (m *Manager) hostNameLines(a *converge.Assignment, services []endpoints.Ser
 			all = slices.DeleteFunc(all, func(own string) bool { return own == name })
 		}
 		addrs := endpoints.Addrs(m.localBackends(s), id)
-		if node, err := netip.ParseAddr(nodeAddr); len(addrs) == 0 && err == nil && publishesOwnPorts(s) {
+		if node, err := netip.ParseAddr(m.publisherAddr(s, nodeAddr)); len(addrs) == 0 && err == nil && publishesOwnPorts(s) {
 			addrs = []netip.Addr{node}
 		}
 		for i := 0; len(all) > 0 && i < len(addrs); i++ {
@@ -50,6 +50,19 @@ func (m *Manager) hostNameLines(a *converge.Assignment, services []endpoints.Ser
 		}
 	}
 	return b.String()
+}
+
+// publisherAddr returns the address of a node that opens the published ports of a service without a local task.
+func (m *Manager) publisherAddr(s endpoints.Service, nodeAddr string) string {
+	if !m.pass.View.IsSecondaryFor(m.cfg.Node, s.Manifest) {
+		return nodeAddr
+	}
+	for id, e := range m.pass.View.Nodes.All() {
+		if e.Value.Gone == nil && !e.Value.Joining() && !e.Value.OutsidePool && !m.pass.View.IsSecondary(id) {
+			return e.Value.Addr
+		}
+	}
+	return ""
 }
 
 // localBackends returns the tasks on this node that take traffic, or else those that are about to be created: they

@@ -26,9 +26,9 @@ import (
 )
 
 const (
-	leases         state.Records[lease]               = "floating-address" // by address
-	reports        state.Records[map[string]report]   = "floating-report"  // on a node, by address
-	settingsRecord state.Records[api.AddressSettings] = "address-settings"
+	leases         state.Records[lease]               = state.FloatingAddressKind // by address
+	reports        state.Records[map[string]report]   = "floating-report"         // on a node, by address
+	settingsRecord state.Records[api.AddressSettings] = state.AddressSettingsKind
 	healthFaults   state.Records[string]              = "health-endpoint" // on a node, while it cannot listen
 	departures     state.Records[departure]           = "departure"       // by node ID
 	hostRecords    state.Records[hostStatus]          = "dns-host"        // by host

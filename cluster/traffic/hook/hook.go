@@ -25,7 +25,7 @@ import (
 )
 
 const (
-	definitions state.Records[definition] = "hook"
+	definitions state.Records[definition] = state.HookKind
 	deliveries  state.Records[delivery]   = "hook-delivery"
 
 	singleton  = "current"

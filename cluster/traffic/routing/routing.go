@@ -2,7 +2,8 @@
 //
 // On every node, it turns the cluster's routes into the table of the proxy (package ingress). On the
 // leader, it obtains and renews certificates, seals them to the nodes, and evaluates canaries on the
-// requests that all proxies have counted. Restricted workers get no keys and serve only internal routes.
+// requests that all proxies have counted. Restricted workers get no keys. They and secondary workers serve only
+// internal routes.
 package routing
 
 import (

@@ -192,8 +192,8 @@ func (d *describer) checkPorts(
 // lacksServingNode reports whether listed stacks hold the ports of the ingress on all nodes that could serve routes.
 func lacksServingNode(v *state.View) bool {
 	skipped := routes.SkippedNodes(v)
-	for _, n := range v.Nodes.All() {
-		if n.Value.Gone == nil && !n.Value.Restricted && skipped[n.Value.Name] == "" {
+	for id, n := range v.Nodes.All() {
+		if n.Value.Gone == nil && !n.Value.Restricted && !v.IsSecondary(id) && skipped[n.Value.Name] == "" {
 			return false
 		}
 	}

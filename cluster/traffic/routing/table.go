@@ -49,7 +49,7 @@ func newLayout(v *state.View, node string, o endpoints.Observer, services []stri
 	self, _ := v.Nodes.Get(node)
 	all := routes.List(v, o, services)
 	isSkipped := routes.SkippedNodes(v)[self.Value.Name] != ""
-	if l.isPublic = !self.Value.Restricted && !isSkipped; l.isPublic {
+	if l.isPublic = !self.Value.Restricted && !isSkipped && !v.IsSecondary(node); l.isPublic {
 		l.certificateNames = certificateNames(v, httpsHosts(all, &l.settings), &l.settings)
 	}
 	for _, r := range withPassThrough(all) {

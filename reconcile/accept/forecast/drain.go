@@ -68,20 +68,20 @@ func DrainImpact(v *state.View, node string, now plan.Now, simulate Simulator) [
 		case len(user.Paths) > 0:
 			add("%s moves only to a node that has the files of %s, and otherwise %s.", t.Key(), state.ListSome(user.PathNames()), fate)
 		}
-		if ports := nodeLocalPorts(v, t.Key(), spec); ports != "" {
+		if ports := nodeLocalPorts(v, t.Key(), spec, node); ports != "" {
 			add("%s will stop serving %s of %s.", v.NodeName(node), ports, t.Key())
 		}
 	}
 	return out
 }
 
-// nodeLocalPorts lists the published ports that answer only on the nodes that run the service.
-func nodeLocalPorts(v *state.View, key string, spec *manifest.Service) string {
+// nodeLocalPorts lists the published ports that answer on a node only while it runs the service.
+func nodeLocalPorts(v *state.View, key string, spec *manifest.Service, node string) string {
 	svc, _ := v.Services.Get(key)
 	var out []string
 	for _, p := range endpoints.Ports(&svc.Value, spec) {
 		anyAddress := p.HostIP == "" || p.HostIP == "0.0.0.0" || p.HostIP == "::"
-		if svc.Value.Balanced && p.Mode != manifest.PortModeHost && anyAddress {
+		if svc.Value.Balanced && p.Mode != manifest.PortModeHost && anyAddress && !v.IsSecondaryFor(node, spec) {
 			continue
 		}
 		out = append(out, fmt.Sprintf("%d/%s", p.Published, p.Proto()))
@@ -106,7 +106,7 @@ func (d *DryRun) portWarnings(v *state.View, key string) []state.Reason {
 		if spec == nil || !d.Gone[id] || keeps[t.Value.Node] {
 			continue
 		}
-		if ports := nodeLocalPorts(v, key, spec); ports != "" {
+		if ports := nodeLocalPorts(v, key, spec, t.Value.Node); ports != "" {
 			why := plan.Reasonf(ReasonPortMoves, "%s will stop serving %s", v.NodeName(t.Value.Node), ports)
 			if !slices.Contains(out, why) {
 				out = append(out, why)

@@ -75,6 +75,10 @@ func Publish(v *state.View, services []Service, node string) []Publication {
 		if !s.isPublishing() || isForeign {
 			continue
 		}
+		runsHere := slices.ContainsFunc(s.Tasks, func(t Task) bool { return isHere(t) && isBackend(t) })
+		if !runsHere && v.IsSecondaryFor(node, s.Manifest) {
+			continue
+		}
 		var mesh, nodeLocal []manifest.Port
 		for _, p := range append(Ports(s.Service, s.Manifest), s.former.Ports...) {
 			if s.wantsMesh(p) && claims.allowsMesh(p) {

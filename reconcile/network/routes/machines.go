@@ -82,8 +82,8 @@ func (c *Claims) holderOn(machine string, more *Claims) (stack string) {
 
 // lastHolder returns one of the listed stacks if they leave the ingress no node, and otherwise "".
 func (c *Claims) lastHolder(more *Claims) (stack string) {
-	for _, n := range c.view.Nodes.All() {
-		if n.Value.Restricted {
+	for id, n := range c.view.Nodes.All() {
+		if n.Value.Restricted || c.view.IsSecondary(id) {
 			continue
 		}
 		if stack = c.holderOn(n.Value.Name, more); stack == "" {

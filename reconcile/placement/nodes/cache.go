@@ -19,6 +19,8 @@ type Cache struct {
 	v     *state.View
 	hosts map[string]*schedule.Node
 	teams *team.Settings // see barredStacks
+	// marked is a described node that has joined as a secondary worker. Records can switch that off for all of them.
+	marked string
 }
 
 // NewCache returns an empty cache.
@@ -28,6 +30,9 @@ func NewCache(v *state.View) *Cache { return &Cache{v: v} }
 func (c *Cache) Advance(v *state.View) bool {
 	changed, isComplete := v.Since(c.v.Index, "nodes")
 	isCurrent := isComplete && len(changed) == 0 && !c.hasOldBarredStacks(v)
+	if c.marked != "" && c.hosts[c.marked].Secondary != v.IsSecondary(c.marked) {
+		isCurrent = false
+	}
 	c.v = v
 	return isCurrent
 }
@@ -53,6 +58,10 @@ func (c *Cache) Get(id string) *schedule.Node {
 		OutsidePool:  e.Value.OutsidePool,
 	}
 	n.Barred = c.barredStacks(team.Node{Name: n.Name, Facts: &n.Facts})
+	if e.Value.Secondary && e.Value.Role == state.RoleWorker {
+		n.Secondary = c.v.IsSecondary(id)
+		c.marked = id
+	}
 	if e.Value.Stuck != "" || IsUnheard(c.v, id) {
 		n.Availability = schedule.Stuck
 	}

@@ -31,6 +31,8 @@ type Board struct {
 	classes  map[string]*class
 	trees    map[string]*tree
 
+	hasSecondary bool // some node is secondary
+
 	query   *query // of the latest request; nil if invalidated
 	scratch query  // storage for query, to avoid an allocation
 	changes uint64 // incremented whenever the usage of a node changes
@@ -146,6 +148,7 @@ func NewBoard(nodes []Node, o Options) *Board {
 		n.index = i
 		b.at[n.ID] = i
 		maps.Copy(b.barred, n.Barred)
+		b.hasSecondary = b.hasSecondary || n.Secondary
 		b.spread.put(b, i, 0)
 		for _, ref := range n.Images {
 			b.countImage(ref, i, 1)

@@ -21,6 +21,8 @@ type demand struct {
 	parseErr    error // set if a stored constraint cannot be parsed; no node matches then
 	spread      []manifest.Spread
 
+	skipsSecondary bool // from the request
+
 	home        string // ID of the node with the slot's local data
 	homeName    string // the name of that node
 	stays       bool
@@ -58,7 +60,7 @@ func reservations(spec *manifest.Service) (cpu manifest.CPU, memory manifest.Byt
 }
 
 func demandOf(a *Ask) demand {
-	d := demand{service: a.Service, spec: a.Spec, platforms: a.Platforms, donors: a.Donors}
+	d := demand{service: a.Service, spec: a.Spec, platforms: a.Platforms, donors: a.Donors, skipsSecondary: a.skipsSecondary}
 	d.stack, _, _ = strings.Cut(a.Service, "/")
 	d.constraints, d.parseErr = manifest.ParseConstraints(a.Spec.Placement.Constraints)
 	for _, text := range a.Spec.Placement.Spread {

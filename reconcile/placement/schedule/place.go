@@ -12,8 +12,14 @@ import (
 func (b *Board) Place(a Ask) Placement {
 	b.adjustTasks(a.Service, a.Instead, -1)
 	b.adjustHandovers(&a, -1)
+	a.skipsSecondary = b.hasSecondary && a.Node == "" && a.Home == "" && a.isPlain()
 	q := b.openQuery(&a)
 	out := b.place(q, &a)
+	if out.Refusal != "" && a.skipsSecondary {
+		a.skipsSecondary = false
+		q = b.openQuery(&a)
+		out = b.place(q, &a)
+	}
 	if out.Refusal != "" && a.MayOvercommit && b.hasOneNodeFor(&q.demand, &a) {
 		a.overcommits = true
 		q = b.openQuery(&a)

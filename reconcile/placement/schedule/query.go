@@ -96,7 +96,7 @@ func (b *Board) openQuery(a *Ask) *query {
 // isFor reports whether the query can answer a request. Neighbors may have moved since it was opened.
 func (q *query) isFor(a *Ask) bool {
 	return len(q.near)+len(q.apart) == 0 && q.service == a.Service && q.spec == a.Spec && q.overcommits == a.overcommits &&
-		slices.Equal(q.platforms, a.Platforms) && slices.Equal(q.donors, a.Donors)
+		q.skipsSecondary == a.skipsSecondary && slices.Equal(q.platforms, a.Platforms) && slices.Equal(q.donors, a.Donors)
 }
 
 // bind sets the fields that differ between tasks of the service.
@@ -135,12 +135,18 @@ func (b *Board) classOf(d *demand) *class {
 	if b.barred[d.stack] {
 		key.WriteString(d.stack)
 	}
+	if d.skipsSecondary {
+		key.WriteByte(2)
+	}
 	if c := b.classes[key.String()]; c != nil {
 		return c
 	}
 	c := &class{fit: b.newSet(), leaves: map[*tree][]int32{}}
 next:
 	for i := range b.nodes {
+		if d.skipsSecondary && b.nodes[i].Secondary { // the refusal of such a query is never shown
+			continue
+		}
 		for f := range filters[:staticFilters] {
 			if filters[f].refuses(d, &b.nodes[i]) {
 				c.refused.add(f, d, &b.nodes[i])

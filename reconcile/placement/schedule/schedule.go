@@ -12,7 +12,7 @@
 // failures of the service, each spread preference in order, fewest tasks of the service, fewest
 // tasks in total (or most reserved resources if the service packs), presence of the image, and node
 // ID. Availability, constraints, spread preferences and max_replicas_per_node have the same meaning
-// as in Swarm.
+// as in Swarm. A plain service gets a secondary worker only if no other node fits.
 //
 // Consecutive requests for one service are fastest. Static filters run once for all services with
 // the same constraints and platforms, and nodes are kept in bit sets by load, so a request examines
@@ -22,6 +22,7 @@ package schedule
 import (
 	"fmt"
 
+	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -64,6 +65,8 @@ type Node struct {
 	Images       []string         // references of the images on the node
 	// Barred has the stacks whose source may not use the node. It is like a paused node for them.
 	Barred map[string]bool
+	// Secondary makes the node the last choice for a plain service.
+	Secondary bool
 }
 
 // Ask is a request to place one task.
@@ -93,8 +96,18 @@ type Ask struct {
 	// Such a pair counts once toward the quota.
 	Handovers [][2]*manifest.Service
 
-	overcommits bool // the second try of MayOvercommit
+	overcommits    bool // the second try of MayOvercommit
+	wasPlain       bool // see Narrow
+	skipsSecondary bool // the first try for a plain service
 }
+
+// Narrow replaces the spec by one with constraints that the user has not written, so a plain service stays plain.
+func (a *Ask) Narrow(spec *manifest.Service) {
+	a.wasPlain = a.isPlain()
+	a.Spec = spec
+}
+
+func (a *Ask) isPlain() bool { return a.wasPlain || state.IsPlain(a.Spec) }
 
 // Held is an existing task on a node.
 type Held struct {

@@ -53,15 +53,16 @@ func (f *lossFinder) describeNarrowedPorts(u Update) (texts []string) {
 func (f *lossFinder) nodesServing(key string, spec *manifest.Service, p manifest.Port) (names []string) {
 	addr, err := netip.ParseAddr(p.HostIP)
 	isLocal := p.Mode == manifest.PortModeHost || err == nil && !addr.IsUnspecified() || spec.NetworkMode != ""
-	if isLocal || !lookup.Service(f.View, key).Balanced {
-		for _, e := range f.View.TasksOf(key) {
+	isMesh := !isLocal && lookup.Service(f.View, key).Balanced
+	for _, e := range f.View.TasksOf(key) {
+		if !isMesh || f.View.IsSecondaryFor(e.Value.Node, spec) {
 			names = append(names, f.View.NodeName(e.Value.Node))
 		}
-	} else {
-		for id := range f.View.Nodes.All() {
-			if name := f.View.NodeName(id); manifest.CanSee(name, spec.Machine(), false) {
-				names = append(names, name)
-			}
+	}
+	for id := range f.View.Nodes.All() {
+		name := f.View.NodeName(id)
+		if isMesh && manifest.CanSee(name, spec.Machine(), false) && !f.View.IsSecondaryFor(id, spec) {
+			names = append(names, name)
 		}
 	}
 	slices.Sort(names)
