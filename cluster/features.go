@@ -42,7 +42,7 @@ func (n *Node) addCommands() {
 		netpolicy.Commands(),
 		datasafety.Commands(host),
 		memberops.Commands(host, memberops.Config{
-			Member: n.member, Store: n.cfg.Store, Address: n.cfg.Record.Port, Resumer: resumerOf,
+			Member: n.member, Store: n.cfg.Store, Address: n.cfg.Record.Port, PlainHTTP: n.cfg.PlainHTTP, Resumer: resumerOf,
 		}),
 		secretops.Commands(host, pipelineOf),
 		taskops.Commands(n.reviewer),

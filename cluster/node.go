@@ -62,6 +62,8 @@ type Config struct {
 	OwnPolicy bool
 	PolicyDir string // where Policy is from
 	Harden    policy.Defaults
+	// PlainHTTP has the registries and Git servers that the node contacts without TLS, for join commands.
+	PlainHTTP []string
 	// Initial lists sources to add if they do not exist.
 	Initial []admission.Source
 

@@ -179,6 +179,8 @@ type Result struct {
 	Secret   Word              `json:"secret,omitempty"`  // token.create: what the new machine shows; told this once
 	Address  string            `json:"address,omitempty"` // token.create: where it joins, host:port
 	Overlay  string            `json:"overlay,omitempty"` // token.create: as in "vxlan on port 7442"
+	// PlainHTTP lists, with commas, the hosts that the creator of a join token contacts without TLS.
+	PlainHTTP string `json:"plainHTTP,omitempty"`
 	// Share says which tasks and ports the worker of a new join token gets.
 	Share string `json:"share,omitempty"`
 	// Local is set if the node has carried out a restart, stop or start by itself, without a log entry.

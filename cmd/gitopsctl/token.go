@@ -61,8 +61,12 @@ Exit codes: 0 success, 2 error.`,
 			if install {
 				verb = "install"
 			}
-			fmt.Fprintf(c.out, "gitopsd %s --join %s --token %s%s%s\n", verb, report.CleanLine(res.Address),
-				report.CleanLine(string(res.Secret)), overlayFlags(res.Overlay), c.clusterFlag(ctx))
+			flags := overlayFlags(res.Overlay) + c.clusterFlag(ctx)
+			if res.PlainHTTP != "" {
+				flags += " --plain-http " + manifest.ShellWord(report.CleanLine(res.PlainHTTP))
+			}
+			fmt.Fprintf(c.out, "gitopsd %s --join %s --token %s%s\n", verb, report.CleanLine(res.Address),
+				report.CleanLine(string(res.Secret)), flags)
 			c.note("Run this as root on the new machine to join it as a %s. The token works once and expires at %s.",
 				role, c.now().Add(ttl).UTC().Format(time.RFC3339))
 			if res.Share != "" {

@@ -109,6 +109,7 @@ func (d *daemon) openIdentity(ctx context.Context) error {
 	if config.Key, err = seal.LoadKey(filepath.Join(o.dataDir, "node.key")); err != nil {
 		return err
 	}
+	config.PlainHTTP = o.plainHTTP
 	config.Record = o.self(config.Key, config.Version)
 	config.Record.Addr, config.Record.Port, config.Record.Gossip = at.ip, at.port, at.gossip
 	config.Member, config.ID, err = o.member(ctx, at, config.Record, nets, config.Version, d.log)

@@ -2,6 +2,8 @@ package memberops
 
 import (
 	"context"
+	"slices"
+	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
@@ -40,6 +42,8 @@ func (c commands) createToken(ctx context.Context, r feature.Request) (api.Resul
 	}
 	cluster, _ := c.View().Clusters.Get("cluster")
 	res.Secret, res.Address, res.Overlay = secret, c.Address, cluster.Value.Overlay
+	hasLogin := func(host string) bool { return strings.Contains(host, "@") } // no host matches such an entry
+	res.PlainHTTP = strings.Join(slices.DeleteFunc(slices.Clone(c.PlainHTTP), hasLogin), ",")
 	res.Share = membership.DescribeShare(c.View(), r.Operation)
 	return res, c.Member.AwaitPort(ctx)
 }

@@ -18,6 +18,8 @@ type Config struct {
 	Member  *membership.Manager
 	Store   *store.Store
 	Address string // of the cluster port; empty if the node advertises none
+	// PlainHTTP has the hosts that this node contacts without TLS. A joining node needs the same.
+	PlainHTTP []string
 	// Resumer returns the resumer of a term.
 	Resumer func(control.Leader) *recovery.Resumer
 }
