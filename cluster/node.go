@@ -154,7 +154,7 @@ func New(cfg Config, w worker.Config) *Node {
 		Now:        cfg.Now,
 		Logger:     n.log,
 
-		BackupWarnings: workflow.LapseWarnings,
+		BackupWarnings: workflow.PlanWarnings,
 	}
 	n.deploy.AskNodes(&reviews)
 	n.reviewer = admission.NewReviewer(s, reviews)

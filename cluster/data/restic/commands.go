@@ -178,6 +178,12 @@ func LacksSnapshot(dir, id string) bool {
 	return (err == nil || errors.Is(err, os.ErrNotExist)) && !slices.ContainsFunc(all, hasID)
 }
 
+// LacksRepository reports whether a directory certainly has no repository.
+func LacksRepository(dir string) bool {
+	_, err := os.Stat(filepath.Join(dir, "config"))
+	return errors.Is(err, os.ErrNotExist)
+}
+
 // Snapshot returns a snapshot by its ID.
 func (r *Repository) Snapshot(ctx context.Context, id string) (api.Snapshot, error) {
 	if api.IsSnapshotID(id) {

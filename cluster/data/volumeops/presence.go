@@ -19,6 +19,7 @@ func (s *service) runPresenceLoop(ctx context.Context, st control.State) error {
 	work := periodic.Work{Name: "repositories", Interval: presenceInterval, Delay: presenceInterval, Log: st, MayHang: true}
 	work.Do(ctx, func(v *state.View) {
 		items := workflow.SurveyDirectories(v, s.ID, restic.LacksSnapshot)
+		items = append(items, workflow.SurveyRepositories(v, s.ID, restic.LacksRepository)...)
 		if err := control.ProposeAll(ctx, st, "node/"+s.ID, items); err != nil {
 			s.Logger.Debug("failed to report missing snapshots; retrying", "err", err)
 		}

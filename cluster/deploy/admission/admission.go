@@ -55,7 +55,7 @@ type Config struct {
 	// UndoNotes returns [api.Preview.Checkpoints]. It may be nil.
 	UndoNotes func(context.Context, *manifest.Bundle, []plan.Step) []string
 	// BackupWarnings names the data that a revision would no longer back up. It may be nil.
-	BackupWarnings func(*state.View, *manifest.Bundle) []manifest.Problem
+	BackupWarnings func(*state.View, *manifest.Bundle, []plan.Step) []manifest.Problem
 	// AskNodes brings the records of what a source's tasks have written up to date. It may be nil.
 	AskNodes func(ctx context.Context, source string)
 	// LookAtDisks returns [accept.Intake.Mounts] for a revision. It may be nil.

@@ -154,7 +154,7 @@ func (rv *Reviewer) preview(ctx context.Context, loaded *Loaded) (api.Preview, e
 		out.Checkpoints = rv.cfg.UndoNotes(ctx, b, plan.Steps)
 	}
 	if rv.cfg.BackupWarnings != nil {
-		out.Problems = slices.Concat(out.Problems, rv.cfg.BackupWarnings(v, b))
+		out.Problems = slices.Concat(out.Problems, rv.cfg.BackupWarnings(v, b, plan.Steps))
 	}
 	for i := range b.Stacks {
 		st := &b.Stacks[i]
