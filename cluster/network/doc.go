@@ -51,5 +51,5 @@
 // [Manager.SetWait] makes new connections wait in the namespace of a task that cannot answer yet (waiting.go).
 //
 // [Manager.SetIPv6] gives tasks IPv6 addresses (ipv6.go). The keeper's proxy serves published ports on the host's IPv6
-// addresses.
+// addresses, and leaves those that the node only forwards unbound (forwarded.go).
 package network

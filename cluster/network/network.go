@@ -106,6 +106,8 @@ type Manager struct {
 	policy policyState
 	ipv6   ipv6State
 
+	proxyPorts proxyPorts
+
 	recordForwarding  sync.Once
 	defaultForwarding Forwarding     // set by recordForwarding
 	uplinks           []netlink.Link // between which nothing is routed
@@ -176,6 +178,7 @@ func (m *Manager) Prepare(ctx context.Context) (Neighbours, error) {
 	if !wasRedirected {
 		m.deleteDirectDNSFlows()
 	}
+	m.applyProxyPorts(true)
 	m.checkIPv6()
 	near, err := m.EnsureForwarding(ctx)
 	if len(m.policy.Guarded) > 0 {
@@ -528,7 +531,7 @@ func (m *Manager) writeNames() error {
 		})
 	}
 	t.IPv6 = m.ipv6.answers()
-	t.Ports = m.policy.limitProxy(proxied(m.services))
+	t.Ports = m.proxyPorts.relocate(m.policy.limitProxy(proxied(m.services)))
 	data, err := names.Encode(t)
 	if err != nil {
 		return fmt.Errorf("write the DNS table: %w", err)

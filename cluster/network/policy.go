@@ -127,15 +127,12 @@ func (m *Manager) policyHooks() []chainSpec {
 	dispatch := func(address field, set string) []expr.Any {
 		return append(payload(address), &expr.Lookup{SourceRegister: 1, SetName: set, IsDestRegSet: true})
 	}
-	isReply := []expr.Any{
-		&expr.Ct{Key: expr.CtKeyDIRECTION, Register: 1}, compare(expr.CmpOpEq, []byte{ctReplyDirection}),
-	}
 	hook := func(name string, at *nftables.ChainHook, rules ...ruleSpec) chainSpec {
 		return chainSpec{
 			name: policyPrefix + name,
 			base: &nftables.Chain{Type: nftables.ChainTypeFilter, Hooknum: at, Priority: nftables.ChainPriorityRef(-5)},
 			rules: append([]ruleSpec{
-				{text: "reply: accept", exprs: join(isReply, accept())},
+				{text: "reply: accept", exprs: join(isReply(), accept())},
 				{text: "related: accept", exprs: join(ctBits(expr.CtKeySTATE, ctRelated), accept())},
 			}, rules...),
 		}
@@ -187,6 +184,10 @@ func (r FilterRule) spec(peer field) ruleSpec {
 		})
 	}
 	return ruleSpec{text: text + ": allow", exprs: join(match, pass())}
+}
+
+func isReply() []expr.Any {
+	return []expr.Any{&expr.Ct{Key: expr.CtKeyDIRECTION, Register: 1}, compare(expr.CmpOpEq, []byte{ctReplyDirection})}
 }
 
 // pass leaves a filter's chain, so that the other direction is checked too.

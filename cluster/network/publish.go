@@ -64,8 +64,8 @@ type Service struct {
 	Key      string // as shop/web; for error messages
 	Ports    []Port
 	Backends []netip.Addr // tasks that may take new connections, on a network that is not internal
-	// Remote marks a service without a task on this node. It yields its ports to programs on the host
-	// even after they were published; this is checked once after each [Manager.Prepare].
+	// Remote marks a service without a task on this node. Its ports hold no socket, and it yields them to programs on the
+	// host even after they were published; this is checked once after each [Manager.Prepare].
 	Remote bool
 }
 
@@ -93,6 +93,7 @@ func (m *Manager) SetPublished(ctx context.Context, services []Service) error {
 		m.services, m.servicesSet = before, !first
 		return errors.Join(err, problems)
 	}
+	m.applyProxyPorts(false)
 	if err := m.deleteStaleFlows(before, accepted); err != nil {
 		return errors.Join(err, problems)
 	}

@@ -36,6 +36,8 @@ func (m *Manager) Teardown(ctx context.Context) error {
 	note(m.removeZone(ctx))
 	note(m.deleteTable())
 	note(m.teardownIPv6())
+	note(m.writeProxyTable(nil))
+	m.proxyPorts = proxyPorts{}
 	m.policy = policyState{}
 	note(m.applyGuard())
 	note(m.restoreSysctls())

@@ -14,6 +14,7 @@
 package names
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"net/netip"
@@ -125,7 +126,12 @@ type Port struct {
 	Port     uint16           `json:"port"`
 	Protocol string           `json:"protocol"` // tcp or udp
 	Backends []netip.AddrPort `json:"backends,omitempty"`
+	// Published is the port that clients use, if the firewall translates it to Port.
+	Published uint16 `json:"published,omitzero"`
 }
+
+// PublishedPort returns the port that clients use.
+func (p Port) PublishedPort() uint16 { return cmp.Or(p.Published, p.Port) }
 
 // ServiceNames are the names under which tasks reach a service, in the order in which a [Record] has them: web.shop, web,
 // tasks.web, tasks.web.shop, then the aliases.

@@ -76,19 +76,33 @@ func (m *Manager) findUnpublished(all []endpoints.Publication) map[string]string
 			problems[service] = fmt.Sprintf("port %d/%s leads to %s; publish a different port", p.Published, p.Proto(), pub.Service)
 		}
 		for _, held := range m.takenPorts {
-			isHeld := func(p network.Port) bool {
-				if p.HostIP == netip.IPv4Unspecified() {
-					p.HostIP = netip.Addr{}
-				}
-				return p == held.Port
-			}
-			if slices.ContainsFunc(hostPorts(pub.Ports), isHeld) {
+			if includesPort(hostPorts(pub.Ports), held) {
 				problems[pub.Service] = held.Describe()
 				break
 			}
 		}
 	}
 	return problems
+}
+
+// describeLocalPorts describes the taken ports of the services that run on this node. No client depends on a forwarded one.
+func describeLocalPorts(services []network.Service, taken []network.PortTaken) string {
+	local := &network.HeldError{}
+	for _, held := range taken {
+		if slices.ContainsFunc(services, func(s network.Service) bool { return !s.Remote && includesPort(s.Ports, held) }) {
+			local.Ports = append(local.Ports, held)
+		}
+	}
+	return local.Error()
+}
+
+func includesPort(ports []network.Port, held network.PortTaken) bool {
+	return slices.ContainsFunc(ports, func(p network.Port) bool {
+		if p.HostIP == netip.IPv4Unspecified() {
+			p.HostIP = netip.Addr{}
+		}
+		return p == held.Port
+	})
 }
 
 func hostPorts(ports []manifest.Port) []network.Port {

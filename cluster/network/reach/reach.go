@@ -67,6 +67,7 @@ type Manager struct {
 	published   []network.Service
 	publishedAt time.Time
 	takenPorts  []network.PortTaken // published ports that other programs hold
+	takenErr    string              // describes those that deserve a warning
 	names       network.Names
 	balancing   *network.Balancing
 	policy      *network.Policy
@@ -99,7 +100,7 @@ func (m *Manager) Adopt(left network.State) {
 func (m *Manager) Errors() (rules, heldPorts string) {
 	rules = cmp.Or(m.policyErr, m.balancingErr, m.peersErr)
 	if len(m.takenPorts) > 0 {
-		return rules, m.publishErr
+		return rules, m.takenErr
 	}
 	return cmp.Or(rules, m.publishErr), ""
 }
@@ -172,6 +173,10 @@ func (m *Manager) applyPublished(ctx context.Context, services []network.Service
 	errors.As(err, &held)
 	m.published, m.takenPorts, m.publishedAt = services, held.Ports, time.Now()
 	m.warnOnChange(&m.publishErr, "published ports", err)
+	m.takenErr = m.publishErr
+	if len(held.Ports) > 0 && m.pass.View.RelianceOnEveryNode() == "" {
+		m.takenErr = describeLocalPorts(services, held.Ports)
+	}
 }
 
 func (m *Manager) applyNames(ctx context.Context, n network.Names) {
