@@ -51,5 +51,6 @@
 // [Manager.SetWait] makes new connections wait in the namespace of a task that cannot answer yet (waiting.go).
 //
 // [Manager.SetIPv6] gives tasks IPv6 addresses (ipv6.go). The keeper's proxy serves published ports on the host's IPv6
-// addresses, and leaves those that the node only forwards unbound (forwarded.go).
+// addresses, and leaves those that the node only forwards unbound (forwarded.go). A local task that listens on IPv6 sees the
+// address of its client (ipv6_clients.go).
 package network

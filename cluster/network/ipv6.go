@@ -26,6 +26,9 @@ type IPv6 struct {
 	Names      map[netip.Addr]netip.Addr
 	VirtualIPs []VirtualIP // only with Network, Addr and Backends
 	Separation Separation
+	// Listeners has the ports, such as "25/tcp", on which local tasks are to see the addresses of IPv6 clients. Its keys are
+	// those of Names.
+	Listeners map[netip.Addr][]string
 }
 
 // IPv6Interface is the IPv6 address of a local task on one network.
@@ -47,6 +50,8 @@ type ipv6State struct {
 	overlap  error                      // describes them
 	remote   []remoteIPv6               // as applied last
 	wired    map[string][]IPv6Interface // by task
+
+	losesReplies bool // routeReplies has failed
 }
 
 type remoteIPv6 struct {
@@ -133,6 +138,7 @@ func (m *Manager) applyIPv6() (err error) {
 	if err := m.enableIPv6Forwarding(func() error { return m.writeIPv6Table(local) }); err != nil {
 		return err
 	}
+	m.routeReplies()
 	errs := []error{m.routeIPv6(local)}
 	s.failed = errs[0] != nil
 	byTask := map[string][]IPv6Interface{}

@@ -97,3 +97,63 @@ func addIPv6(t *testing.T, ns, link, address string) {
 		t.Fatal("add", address, "to", link, err)
 	}
 }
+
+// A task that listens on IPv6 sees its client, as far as the host's input rules admit that. Others are served over IPv4.
+func TestLabIPv6ClientAddress(t *testing.T) {
+	if !inLab(t) {
+		return
+	}
+	nft := needTool(t, "nft")
+	m, client := newIPv6Lab(t)
+	serveName(t, m.pin("web"), "tcp", ":25", "both")
+	serveName(t, m.pin("web"), "tcp4", ":80", "ipv4")
+	datagrams, err := within(t, m.pin("web"), func() (net.PacketConn, error) { return net.ListenPacket("udp", ":53") })
+	check(t, err)
+	defer datagrams.Close()
+	go func() {
+		b := make([]byte, 100)
+		for _, from, err := datagrams.ReadFrom(b); err == nil; _, from, err = datagrams.ReadFrom(b) {
+			datagrams.WriteTo([]byte(from.(*net.UDPAddr).IP.String()), from)
+		}
+	}()
+	task, address := netip.MustParseAddr("10.210.1.2"), netip.MustParsePrefix("fd00:5::2/64")
+	check(t, m.SetIPv6(t.Context(), IPv6{
+		Interfaces: []IPv6Interface{{Task: "web", Name: "eth0", Network: "net", Address: address, Default: true}},
+		Names:      map[netip.Addr]netip.Addr{task: address.Addr()},
+		Listeners:  map[netip.Addr][]string{task: {"25/tcp", "53/udp"}},
+	}))
+	publish(t, m, Service{Key: "s/web", Backends: []netip.Addr{task}, Ports: []Port{
+		tcp(25, 25), tcp(26, 25), tcp(80, 80), {HostPort: 5300, Protocol: UDP, Target: 53},
+	}})
+	await6(t, client, "[2001:db8::1]:26", "both")
+	run(t, `table inet admin {
+		chain reverse { type filter hook prerouting priority 10; meta l4proto ipv6-icmp accept;
+			meta nfproto ipv6 fib saddr . mark . iif oif missing drop; }
+		chain input { type filter hook input priority 10; policy drop; ct state established,related accept;
+			meta l4proto ipv6-icmp accept; tcp dport { 25, 80 } accept; udp dport 5300 accept; }
+	}`, nft, "-f", "-")
+	run(t, "flush ruleset\n"+run(t, "", nft, "-s", "list", "ruleset"), nft, "-f", "-")
+
+	await6(t, client, "[2001:db8::1]:25", "both")
+	if _, from := ask6(t, client, "[2001:db8::1]:25"); from != "2001:db8::2" {
+		t.Errorf("the task sees the client as %s", from)
+	}
+	c, err := within(t, client, func() (net.Conn, error) { return net.Dial("udp6", "[2001:db8::1]:5300") })
+	check(t, err)
+	defer c.Close()
+	wait.Until(t, patient, "the task sees the client over UDP", func() bool { return say(c) == "2001:db8::2" })
+	await6(t, client, "[2001:db8::1]:80", "ipv4")
+	for _, ns := range []string{host, m.pin("web")} {
+		await6(t, ns, "[2001:db8::1]:25", "both")
+	}
+	await6(t, host, "[::1]:25", "both")
+	if who, _ := ask6(t, client, "[2001:db8::1]:26"); who != "" {
+		t.Error("a port that the input rules deny is open")
+	}
+
+	check(t, m.Teardown(t.Context()))
+	rules, err := netlink.RuleListFiltered(netlink.FAMILY_V6, &netlink.Rule{Table: replyTable}, netlink.RT_FILTER_TABLE)
+	if err != nil || len(rules) > 0 {
+		t.Errorf("the teardown has left %v: %v", rules, err)
+	}
+}

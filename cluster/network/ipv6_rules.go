@@ -58,7 +58,7 @@ func (m *Manager) writeIPv6Table(local []IPv6Interface) error {
 
 func (m *Manager) ipv6Spec(local []IPv6Interface) tableSpec {
 	link, ip := nftables.TypeIFName, nftables.TypeIP6Addr
-	spec := tableSpec{chains: m.ipv6Chains(local), sets: []setSpec{
+	spec := tableSpec{chains: append(m.ipv6Chains(local), m.replyChains()...), sets: []setSpec{
 		{name: localSet6, set: nftables.Set{KeyType: ip}},
 		{name: remoteSet6, set: nftables.Set{KeyType: ip}},
 		{name: memberSet6, set: nftables.Set{KeyType: nftables.MustConcatSetType(link, ip)}},
@@ -237,6 +237,7 @@ func saveSysctls6(name string) (restore func()) {
 // The bridges and the overlay must be gone.
 func (m *Manager) teardownIPv6() error {
 	m.ipv6 = ipv6State{}
+	deleteReplyRouting()
 	var errs []error
 	if exists(m.forwarding6File()) {
 		isNeeded := false

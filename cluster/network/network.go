@@ -531,7 +531,7 @@ func (m *Manager) writeNames() error {
 		})
 	}
 	t.IPv6 = m.ipv6.answers()
-	t.Ports = m.proxyPorts.relocate(m.policy.limitProxy(proxied(m.services)))
+	t.Ports = m.proxyPorts.relocate(m.ipv6.addListeners(m.policy.limitProxy(proxied(m.services))))
 	data, err := names.Encode(t)
 	if err != nil {
 		return fmt.Errorf("write the DNS table: %w", err)

@@ -16,6 +16,7 @@ import (
 func (w *Worker) makeReachable(ctx context.Context, view *state.View, assigned []converge.Assignment) time.Time {
 	result := w.reach.Update(ctx, reach.Pass{
 		View: view, Assigned: assigned, Networks: w.networks, Reports: w.lastReports, IsBehind: w.isBehind,
+		IPv6Ports: w.ipv6Ports(assigned),
 	})
 	w.pendingEvents = append(w.pendingEvents, result.Events...)
 	w.reportUnpublished(result.Unpublished, assigned)

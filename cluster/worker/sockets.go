@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -37,6 +38,7 @@ type socketWatch struct {
 	pid     int
 	needed  []string // the ports of its entrances, sorted
 	sockets *state.Sockets
+	ipv6    []string // the needed ports that are open for both families
 	stop    context.CancelFunc
 }
 
@@ -82,12 +84,9 @@ func (w *Worker) watchSockets(
 ) *socketWatch {
 	dir := filepath.Join(w.cfg.ProcDir, strconv.Itoa(pid), "net")
 	counts, read := countSockets(dir), time.Now()
-	query := func(protocol string) ([]network.Listener, error) {
-		return network.Listeners(pid, network.Protocol(protocol))
-	}
-	last := readSockets(dir, needed, onlyNeeded, query)
+	last, lastIPv6 := readBothFamilies(dir, pid, needed, onlyNeeded)
 	ctx, stop := context.WithCancel(ctx)
-	watch := &socketWatch{pid: pid, needed: needed, sockets: last, stop: stop}
+	watch := &socketWatch{pid: pid, needed: needed, sockets: last, ipv6: lastIPv6, stop: stop}
 	group.Go(func() {
 		for changed := time.Now(); ; {
 			delay := socketPollDelay(time.Since(changed), needed, last)
@@ -109,13 +108,46 @@ func (w *Worker) watchSockets(
 			}
 			counts, read = current, time.Now()
 			// A process that has exited has no tables, which is no evidence about its sockets.
-			if now := readSockets(dir, needed, onlyNeeded, query); now != nil && !reflect.DeepEqual(now, last) {
-				last, changed = now, time.Now()
-				w.post(ctx, func() { watch.sockets = now })
+			now, ipv6 := readBothFamilies(dir, pid, needed, onlyNeeded)
+			isSame := reflect.DeepEqual(now, last) && slices.Equal(ipv6, lastIPv6)
+			if now != nil && !isSame {
+				last, lastIPv6, changed = now, ipv6, time.Now()
+				w.post(ctx, func() { watch.sockets, watch.ipv6 = now, ipv6 })
 			}
 		}
 	})
 	return watch
+}
+
+// readBothFamilies is [readSockets] for a process. It also returns the needed ports that are open, and have a listener on all
+// IPv6 addresses.
+func readBothFamilies(dir string, pid int, needed []string, onlyNeeded bool) (*state.Sockets, []string) {
+	var ipv6 []string
+	sockets := readSockets(dir, needed, onlyNeeded, func(protocol string) ([]network.Listener, error) {
+		all, err := network.Listeners(pid, network.Protocol(protocol))
+		for _, listener := range all {
+			if listener.Addr.Addr() == netip.IPv6Unspecified() {
+				ipv6 = append(ipv6, fmt.Sprintf("%d/%s", listener.Addr.Port(), protocol))
+			}
+		}
+		return all, err
+	})
+	if sockets == nil {
+		return nil, nil
+	}
+	isUnused := func(port string) bool { return !slices.Contains(needed, port) || !slices.Contains(sockets.Open, port) }
+	return sockets, taskrun.SortedSet(slices.DeleteFunc(ipv6, isUnused))
+}
+
+// ipv6Ports returns the value of [reach.Pass.IPv6Ports].
+func (w *Worker) ipv6Ports(assigned []converge.Assignment) map[string][]string {
+	ports := map[string][]string{}
+	for i := range assigned {
+		if watch := w.memoryOf(assigned[i].ID).sockets; watch != nil && len(watch.ipv6) > 0 {
+			ports[assigned[i].ID] = watch.ipv6
+		}
+	}
+	return ports
 }
 
 // socketPollDelay backs off with the time since the last change. It stays short while a port is awaited.

@@ -126,6 +126,8 @@ type Port struct {
 	Port     uint16           `json:"port"`
 	Protocol string           `json:"protocol"` // tcp or udp
 	Backends []netip.AddrPort `json:"backends,omitempty"`
+	// IPv6 has the address at which a backend listens for IPv6 too. The proxy connects there from its client's address.
+	IPv6 map[netip.Addr]netip.Addr `json:"ipv6,omitempty"`
 	// Published is the port that clients use, if the firewall translates it to Port.
 	Published uint16 `json:"published,omitzero"`
 }

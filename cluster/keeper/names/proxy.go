@@ -31,20 +31,46 @@ const (
 // firewall gives them a source that is not private either.
 const PublicClientMark = 0x20
 
-// dialerFor returns the dialer for the backend connections of a client.
-func dialerFor(client netip.Addr) *net.Dialer {
-	d := &net.Dialer{Timeout: dialTimeout}
-	if client.IsPrivate() || client.IsLoopback() || client.IsLinkLocalUnicast() {
-		return d
+// ClientSourceMark is the packet mark of the connections that the proxy opens from the address of their client. The
+// firewall returns their replies to it.
+const ClientSourceMark = 0x21
+
+// ipv6Transparent is IPV6_TRANSPARENT, which lets a socket use an address that the host does not have.
+const ipv6Transparent = 0x4b
+
+// dial connects to a backend for a client: from the client's address if the backend listens on IPv6, and otherwise over IPv4.
+func (p *proxy) dial(
+	ctx context.Context, protocol string, client netip.Addr, backend netip.AddrPort, timeout time.Duration,
+) (net.Conn, error) {
+	d := net.Dialer{Timeout: timeout}
+	direct, listens := p.port.Load().IPv6[backend.Addr()]
+	isPrivate := client.IsPrivate() || client.IsLoopback() || client.IsLinkLocalUnicast()
+	switch {
+	case listens && client.IsGlobalUnicast() && client != direct:
+		backend = netip.AddrPortFrom(direct, backend.Port())
+		d.Control = markSocket(ClientSourceMark)
+		d.LocalAddr = &net.TCPAddr{IP: client.AsSlice()}
+		if protocol == "udp" {
+			d.LocalAddr = &net.UDPAddr{IP: client.AsSlice()}
+		}
+	case !isPrivate:
+		d.Control = markSocket(PublicClientMark)
 	}
-	d.Control = func(_, _ string, c syscall.RawConn) error {
+	return d.DialContext(ctx, protocol, backend.String())
+}
+
+// markSocket returns a [net.Dialer.Control] that prepares a socket for one of the two marks.
+func markSocket(mark int) func(_, _ string, c syscall.RawConn) error {
+	return func(_, _ string, c syscall.RawConn) error {
 		var refused error
 		err := c.Control(func(fd uintptr) {
-			refused = syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_MARK, PublicClientMark)
+			refused = syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_MARK, mark)
+			if refused == nil && mark == ClientSourceMark {
+				refused = syscall.SetsockoptInt(int(fd), syscall.IPPROTO_IPV6, ipv6Transparent, 1)
+			}
 		})
 		return errors.Join(err, refused)
 	}
-	return d
 }
 
 type proxyKey struct {
@@ -53,10 +79,10 @@ type proxyKey struct {
 	protocol string
 }
 
-// proxy serves one published port on IPv6. It terminates connections and opens new ones to the tasks' IPv4 addresses.
+// proxy serves one published port on IPv6. It terminates connections and opens new ones to the tasks.
 type proxy struct {
 	listener io.Closer
-	backends atomic.Pointer[[]netip.AddrPort]
+	port     atomic.Pointer[Port]
 	turn     atomic.Uint32
 }
 
@@ -64,7 +90,7 @@ func (p *proxy) close() { p.listener.Close() }
 
 // pick gives the backends in the order in which to try them.
 func (p *proxy) pick() []netip.AddrPort {
-	all := *p.backends.Load()
+	all := p.port.Load().Backends
 	if len(all) == 0 {
 		return nil
 	}
@@ -75,10 +101,10 @@ func (p *proxy) pick() []netip.AddrPort {
 // reconcileProxies reconciles the proxies with the table. A port without backends has no listener, so connections are
 // refused, as on IPv4. Open connections to a removed port or backend continue.
 func (s *server) reconcileProxies(ctx context.Context, d *directory, tried map[string]struct{}) {
-	want := map[proxyKey][]netip.AddrPort{}
+	want := map[proxyKey]*Port{}
 	for _, p := range d.table.Ports {
 		if len(p.Backends) > 0 {
-			want[proxyKey{p.Address, p.Port, p.Protocol}] = p.Backends
+			want[proxyKey{p.Address, p.Port, p.Protocol}] = &p
 		}
 	}
 	for key, p := range s.proxies {
@@ -87,14 +113,14 @@ func (s *server) reconcileProxies(ctx context.Context, d *directory, tried map[s
 			delete(s.proxies, key)
 		}
 	}
-	for key, backends := range want {
+	for key, port := range want {
 		p := s.proxies[key]
 		if p != nil {
-			p.backends.Store(&backends)
+			p.port.Store(port)
 			continue
 		}
 		p = &proxy{}
-		p.backends.Store(&backends)
+		p.port.Store(port)
 		at := net.JoinHostPort(key.addr.String(), strconv.Itoa(int(key.port)))
 		if err := s.open(ctx, p, key.protocol, at); err != nil {
 			s.bindFailed(tried, "published IPv6 port", at+"/"+key.protocol, err)
@@ -155,13 +181,12 @@ func (p *proxy) connect(ctx context.Context, client *net.TCPConn) {
 	defer client.Close()
 	var backend *net.TCPConn
 	from, _ := client.RemoteAddr().(*net.TCPAddr)
-	dialer := dialerFor(from.AddrPort().Addr())
-	order := p.pick()
+	order, timeout := p.pick(), dialTimeout
 	if len(order) == 1 {
-		dialer.Timeout = soleDialTimeout
+		timeout = soleDialTimeout
 	}
 	for _, at := range order {
-		c, err := dialer.DialContext(ctx, "tcp4", at.String())
+		c, err := p.dial(ctx, "tcp", from.AddrPort().Addr(), at, timeout)
 		if err == nil {
 			backend = c.(*net.TCPConn)
 			break
@@ -254,7 +279,7 @@ func (p *proxy) relay(ctx context.Context, conn *net.UDPConn) {
 		mu.Lock()
 		defer mu.Unlock()
 		c := peers[who]
-		if c != nil && slices.Contains(*p.backends.Load(), c.backend) {
+		if c != nil && slices.Contains(p.port.Load().Backends, c.backend) {
 			return c
 		}
 		order := p.pick()
@@ -273,11 +298,11 @@ func (p *proxy) relay(ctx context.Context, conn *net.UDPConn) {
 		if c != nil {
 			c.Close()
 		}
-		up, err := dialerFor(who.from.Addr()).DialUDP(ctx, "udp4", netip.AddrPort{}, order[0])
+		up, err := p.dial(ctx, "udp", who.from.Addr(), order[0], dialTimeout)
 		if err != nil {
 			return nil
 		}
-		c = &peer{UDPConn: up, backend: order[0]}
+		c = &peer{UDPConn: up.(*net.UDPConn), backend: order[0]}
 		peers[who] = c
 		readers.Go(func() {
 			for {

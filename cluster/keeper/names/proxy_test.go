@@ -18,7 +18,7 @@ func TestClientsOfUDP(t *testing.T) {
 		t.Skip("needs IPv6: ", err)
 	}
 	var p proxy
-	p.backends.Store(&[]netip.AddrPort{echo(t, "1")})
+	p.port.Store(&Port{Backends: []netip.AddrPort{echo(t, "1")}})
 	var relay sync.WaitGroup
 	relay.Go(func() { p.relay(t.Context(), conn) })
 	defer relay.Wait()

@@ -139,6 +139,13 @@ func (m *Manager) planIPv6(
 			peers[at].IPv6[a.Network] = append(peers[at].IPv6[a.Network], addr)
 			continue
 		}
+		// A VPN client would drop the connection, or send its replies into the tunnel.
+		if ports := m.pass.IPv6Ports[a.task.ID]; s.declared && len(ports) > 0 && RoutingOf(a.task.Manifest) != names.RoutingTunnel {
+			if config.Listeners == nil {
+				config.Listeners = map[netip.Addr][]string{}
+			}
+			config.Listeners[a.Address] = ports
+		}
 		isDefault := !m.pass.Networks[a.Network].Internal && !hasDefault[a.task.ID]
 		if hasDefault[a.task.ID] = hasDefault[a.task.ID] || isDefault; isDefault || s.declared {
 			config.Interfaces = append(config.Interfaces, network.IPv6Interface{

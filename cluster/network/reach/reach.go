@@ -45,7 +45,9 @@ type Pass struct {
 	Assigned []converge.Assignment
 	Networks map[string]network.Network // on this node, by ID
 	Reports  map[string]state.Report    // by task; newer than those of the view
-	IsBehind bool                       // the view may be from before the replica caught up
+	// IPv6Ports has, by task, the open ports on which it also listens over IPv6, as in [state.Sockets].
+	IPv6Ports map[string][]string
+	IsBehind  bool // the view may be from before the replica caught up
 }
 
 // Result is what the worker must record after a pass.
