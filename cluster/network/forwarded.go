@@ -34,7 +34,7 @@ type portNumber struct {
 
 // proxyPorts is guarded by Manager.mu.
 type proxyPorts struct {
-	// listens maps each published port to the one on which the proxy listens. A port that has yielded is missing.
+	// listens maps each published port to the one on which the proxy listens. That is 0 if the port has yielded.
 	listens    map[portNumber]uint16
 	applied    map[portNumber]uint16 // the private ports in the table; nil if unknown
 	generation uint32                // of nftables, after the table was written
@@ -53,7 +53,7 @@ func (m *Manager) applyProxyPorts(repairs bool) {
 	}
 	s.listens = assignProxyPorts(m.services, s.listens, listHostListeners)
 	private := maps.Clone(s.listens)
-	maps.DeleteFunc(private, func(p portNumber, at uint16) bool { return p.number == at })
+	maps.DeleteFunc(private, func(p portNumber, at uint16) bool { return at == p.number || at == 0 })
 	isCurrent := s.applied != nil && maps.Equal(private, s.applied)
 	if isCurrent && repairs && len(private) > 0 {
 		generation, err := queryGeneration()
@@ -140,7 +140,7 @@ func assignProxyPorts(
 	for _, key := range forwarded {
 		isOwnSocket := before[key] == key.number
 		if busy[key] && !isOwnSocket {
-			delete(listens, key)
+			listens[key] = 0
 			continue
 		}
 		for listens[key] == key.number && next[key.protocol] >= lowestPrivatePort {
@@ -157,10 +157,10 @@ func assignProxyPorts(
 // relocate moves the ports of the keeper's table to their private ones, and drops those that have yielded.
 func (s *proxyPorts) relocate(ports []names.Port) (out []names.Port) {
 	for _, p := range ports {
-		at, isServed := s.listens[portNumber{Protocol(p.Protocol), p.Port}]
+		at, isAssigned := s.listens[portNumber{Protocol(p.Protocol), p.Port}]
 		switch {
-		case !p.Address.IsUnspecified(), at == p.Port:
-		case !isServed:
+		case !isAssigned, !p.Address.IsUnspecified(), at == p.Port:
+		case at == 0:
 			continue
 		default:
 			p.Published = p.Port
