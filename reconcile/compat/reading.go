@@ -18,10 +18,6 @@ const InputsReading = 7
 // closedExposuresReading is the first reading in which private exposures need allowFrom.
 const closedExposuresReading = 1
 
-// composeReading is the last reading that changed what Compose files become. Reading 7 mounts names that differ only
-// by case, and shows a written file in the writable mounts of its directory.
-const composeReading = 7
-
 // KeepDeployed returns the bundle with the deployed version of each stack that only an upgrade of gitopsd would change.
 // isFirst says that no leader of this release is known to have rendered the source. A stack stays so until the commit
 // changes, or its rendering does because of a new value. KeepDeployed does not modify b.
@@ -44,13 +40,7 @@ func KeepDeployed(v *state.View, b *manifest.Bundle, isFirst bool) *manifest.Bun
 			continue
 		}
 		i := slices.IndexFunc(b.Stacks, func(s manifest.Stack) bool { return s.Name == found.Name })
-		isCompose := i >= 0 && b.Stacks[i].Format == ""
-		hadUnset := slices.ContainsFunc(old.Wanted.Problems, func(p manifest.Problem) bool { return p.Rule == "variable-unset" })
 		deployed := FindDeployed(v, found.Name).Stack
-		mayDiffer := !isCompose || found.UsesCommit || hadUnset || changesRestart(&deployed, &b.Stacks[i])
-		if held == "" && src.Value.Reading >= composeReading && !mayDiffer && !hadIgnoredKeys(old) {
-			continue
-		}
 		notice := manifest.Problem{Severity: manifest.Notice, Rule: manifest.RuleKept, Stack: found.Name, Message: keptText}
 		if !PredatesReading(v, old) {
 			notice.Message = correctedText
@@ -74,23 +64,6 @@ func KeepDeployed(v *state.View, b *manifest.Bundle, isFirst bool) *manifest.Bun
 		}
 	}
 	return out
-}
-
-// hadIgnoredKeys reports whether a stack was deployed without a key that works from reading 7 on.
-func hadIgnoredKeys(s *state.Stack) bool {
-	return slices.ContainsFunc(s.Wanted.Problems, func(p manifest.Problem) bool {
-		isNamed := func(key string) bool { return strings.Contains(p.Message, key) }
-		keys := []string{"host_binding_ipv4 is ignored", "use_service_name_alias: false is ignored", "is treated as missing"}
-		return p.Rule == "key-no-effect" && slices.ContainsFunc(keys, isNamed)
-	})
-}
-
-// changesRestart reports whether a service gets another restart policy.
-func changesRestart(deployed, next *manifest.Stack) bool {
-	return slices.ContainsFunc(next.Services, func(s manifest.Service) bool {
-		was := deployed.Service(s.Name)
-		return was != nil && was.Restart != s.Restart
-	})
 }
 
 const keptText = "this version of gitopsd reads the stack's files differently; it stays as deployed until the next commit " +

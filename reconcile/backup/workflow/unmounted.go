@@ -8,6 +8,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/placement/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -27,7 +28,7 @@ func init() { state.Declare(missingRepositories) }
 // whether a directory certainly has none.
 func SurveyRepositories(v *state.View, node string, lacks func(dir string) bool) []state.Item {
 	var missing []string
-	for _, e := range Repositories.All(v) {
+	for _, e := range volumes.Repositories.All(v) {
 		if dir := e.Value.URL; v.Nodes.Len() > 1 && strings.HasPrefix(dir, "/") && lacks(dir) {
 			missing = append(missing, dir)
 		}
@@ -62,7 +63,7 @@ func missingRepositoryWarnings(v *state.View, stack *manifest.Stack, steps []pla
 		if spec.Backup == nil || len(data.Mounts(stack, spec, nil)) == 0 {
 			continue
 		}
-		repository, _ := Repositories.Get(v, spec.Backup.Repository)
+		repository, _ := volumes.Repositories.Get(v, spec.Backup.Repository)
 		for _, node := range newNodesOf(v, stack.Name, spec, steps) {
 			missing, _ := missingRepositories.OnNode(node).Get(v, missingRepositoriesName)
 			isPassedBy := spec.Backup.Default && v.Nodes.Ref(node).Value.OutsidePool // another warning covers that

@@ -1,10 +1,11 @@
-package workflow
+package workflow_test
 
 import (
 	"strings"
 	"testing"
 
 	"github.com/gitopsd/gitopsd/fixtures/kit/scenario"
+	"github.com/gitopsd/gitopsd/reconcile/backup/workflow"
 	"github.com/gitopsd/gitopsd/reconcile/decide"
 )
 
@@ -13,7 +14,7 @@ func TestPlanNamesANodeWithoutTheRepository(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			w := newMovingWorld(t, text, policyFor("of-n1"))
 			survey := func(node string, isMissing bool) {
-				w.apply(SurveyRepositories(w.view(), node, func(string) bool { return isMissing })...)
+				w.apply(workflow.SurveyRepositories(w.view(), node, func(string) bool { return isMissing })...)
 			}
 			warningsFor := func(node string) (messages []string) {
 				in, err := scenario.Intake("git", "c", strings.ReplaceAll(withTag(text, "2"), "NODE", node))
@@ -23,7 +24,7 @@ func TestPlanNamesANodeWithoutTheRepository(t *testing.T) {
 				stack.Services[0].Node = stack.Node
 				p, err := decide.Forecast(w.view(), in, w.now)
 				w.must(err)
-				for _, problem := range PlanWarnings(w.view(), in.Bundle, p.Steps) {
+				for _, problem := range workflow.PlanWarnings(w.view(), in.Bundle, p.Steps) {
 					messages = append(messages, problem.Message)
 				}
 				return messages
