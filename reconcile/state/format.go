@@ -20,7 +20,7 @@ package state
 //	13 refreshes as releases, weighted routes, image checks of jobs
 //	14 incidents, checks of commits, ejected stacks, settings of sources
 //	15 missing inputs, the programs of ejected stacks, workers outside the pool, the releases of checkpoints, gaps of updates
-//	16 unreleased
+//	16 unreleased: stored files, lists of trusted proxies, secondary workers, pre_start
 const Format = 16
 
 // OldestPeerFormat is the oldest log format whose agents may run beside this build. While the log is older, the leader

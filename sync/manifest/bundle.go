@@ -50,10 +50,9 @@ type FoundStack struct {
 	Files []string `json:"files,omitempty"`
 	// Node is the name of the node for which it is listed, or empty.
 	Node string `json:"node,omitempty"`
-	// Lacks lists the inputs that the reader found missing. They are not part of the stack's hash. With it, the bundle
-	// needs log format 15.
+	// Lacks lists the inputs that the reader found missing. They are not part of the stack's hash.
 	Lacks []MissingInput `json:"lacks,omitempty"`
-	// Filled lists the data paths that services of disabled profiles write. It needs log format 15 too.
+	// Filled lists the data paths that services of disabled profiles write.
 	Filled []string `json:"filled,omitempty"`
 	// UsesCommit is set if a variable such as GITOPS_COMMIT changes how it renders.
 	UsesCommit bool `json:"-"`
