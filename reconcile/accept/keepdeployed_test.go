@@ -134,14 +134,14 @@ func TestUpgradeKeepsAStackWithoutItsIgnoredKeys(t *testing.T) {
 			return map[string]string{"shop/compose.yaml": "services: {web: {image: web:1, ports: ['80:80'], " + end}
 		}
 		w := newSourceWorld(t)
-		w.pushFiles("c1", files("}}"))
-		source, stack := w.view().Sources.Ref("fleet").Value, w.view().Stacks.Ref("shop").Value
+		pushFiles(w, "c1", files("}}"))
+		source, stack := w.View().Sources.Ref("fleet").Value, w.View().Stacks.Ref("shop").Value
 		source.Reading = 6
 		stack.Wanted.Problems = []manifest.Problem{{Severity: manifest.Notice, Rule: "key-no-effect", Message: notice}}
-		w.put(state.Set("fleet", source), state.Set("shop", stack))
-		deployed := manifest.Hash(compat.FindDeployed(w.view(), "shop").Stack.Services)
+		w.Put(state.Set("fleet", source), state.Set("shop", stack))
+		deployed := manifest.Hash(compat.FindDeployed(w.View(), "shop").Stack.Services)
 		for commit, want := range map[string]bool{"c1": true, "c2": false} {
-			b := compat.KeepDeployed(w.view(), w.renderFiles(commit, files(keys)), true)
+			b := compat.KeepDeployed(w.View(), renderFiles(w, commit, files(keys)), true)
 			if isKept := manifest.Hash(b.Stacks[0].Services) == deployed; isKept != want {
 				t.Errorf("%s, commit %s: kept: %t", notice, commit, isKept)
 			}
@@ -153,12 +153,12 @@ func TestUpgradeKeepsAStackWithoutItsIgnoredKeys(t *testing.T) {
 func TestUpgradeKeepsARestartPolicyWithoutCondition(t *testing.T) {
 	for commit, want := range map[string]manifest.RestartCondition{"c1": manifest.RestartAny, "c2": manifest.RestartNever} {
 		w := newSourceWorld(t)
-		w.pushFiles("c1", shopWith(`deploy: {restart_policy: {delay: 5s}}`))
-		source := w.view().Sources.Ref("fleet").Value
+		pushFiles(w, "c1", shopWith(`deploy: {restart_policy: {delay: 5s}}`))
+		source := w.View().Sources.Ref("fleet").Value
 		source.Reading = 6
-		w.put(state.Set("fleet", source))
-		b := w.renderFiles(commit, shopWith(`restart: "no", deploy: {restart_policy: {delay: 5s}}`))
-		if got := compat.KeepDeployed(w.view(), b, true).Stacks[0].Services[0].Restart.Condition; got != want {
+		w.Put(state.Set("fleet", source))
+		b := renderFiles(w, commit, shopWith(`restart: "no", deploy: {restart_policy: {delay: 5s}}`))
+		if got := compat.KeepDeployed(w.View(), b, true).Stacks[0].Services[0].Restart.Condition; got != want {
 			t.Errorf("commit %s: it restarts %s, want %s", commit, got, want)
 		}
 	}

@@ -1,7 +1,6 @@
 package accept_test
 
 import (
-	"strings"
 	"testing"
 	"time"
 
