@@ -14,7 +14,8 @@ import (
 var composeKeys = map[string]string{
 	"env": "environment", "envUnset": "environment", "mounts": "volumes", "groups": "group_add",
 	"workingDir": "working_dir", "containerName": "container_name", "pullPolicy": "pull_policy", "builds": "build",
-	"postStart": "post_start", "preStop": "pre_stop", "volumesFrom": "volumes_from", "cgroupNS": "cgroup",
+	"preStart": "pre_start", "postStart": "post_start", "preStop": "pre_stop",
+	"volumesFrom": "volumes_from", "cgroupNS": "cgroup",
 	"blockIO": "blkio_config", "stopSignal": "stop_signal", "stopGrace": "stop_grace_period", "readOnly": "read_only",
 	"capAdd": "cap_add", "capDrop": "cap_drop", "securityOpt": "security_opt", "noNewPrivs": "security_opt",
 	"cgroupRules": "device_cgroup_rules", "cdiDevices": "devices", "stdinOpen": "stdin_open",

@@ -10,6 +10,7 @@ import (
 	"reflect"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -93,6 +94,11 @@ func TestRecordFieldsArePinned(t *testing.T) {
 
 func TestEveryKindOfRecordIsDeclared(t *testing.T) {
 	definition := regexp.MustCompile(`\bRecords\[.*\] *(?:= *|\()"([^"]+)"`)
+	namedKinds := strings.NewReplacer(
+		"state.FloatingAddressKind", strconv.Quote(state.FloatingAddressKind),
+		"state.AddressSettingsKind", strconv.Quote(state.AddressSettingsKind),
+		"state.HookKind", strconv.Quote(state.HookKind),
+	)
 	root, declared, found := os.DirFS("../.."), state.DeclaredRecords(), map[string]bool{}
 	for _, top := range []string{"reconcile", "policy", "cluster", "cmd"} {
 		err := fs.WalkDir(root, top, func(name string, e fs.DirEntry, err error) error {
@@ -103,7 +109,7 @@ func TestEveryKindOfRecordIsDeclared(t *testing.T) {
 				return err
 			}
 			source, err := fs.ReadFile(root, name)
-			for _, m := range definition.FindAllStringSubmatch(string(source), -1) {
+			for _, m := range definition.FindAllStringSubmatch(namedKinds.Replace(string(source)), -1) {
 				found[m[1]] = true
 				if declared[m[1]] == nil {
 					t.Errorf("%s: pass the kind %q to state.Declare", name, m[1])

@@ -380,7 +380,8 @@ func (c *workCopy) follow(starting string, tasks Tasks) error {
 		isChanged, err = c.updateStored(v)
 	}
 	if isChanged || !maps.Equal(before, c.Tasks) {
-		return errors.Join(err, c.save())
+		saveErr := c.save() // it records the files that were updated before a failure
+		return errors.Join(err, saveErr)
 	}
 	return err
 }

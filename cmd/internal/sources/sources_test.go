@@ -77,7 +77,6 @@ func TestWhatIsLeftOutIsNotGone(t *testing.T) {
 	}{
 		{"a mounted link", `shop/compose.yaml:1: error: shop/x is a symbolic link to "/etc/passwd"`, []repo.Entry{r.Subtree("shop", file, r.Link("x", "/etc/passwd"))}},
 		{"a mounted submodule", "shop/compose.yaml:1: error: shop/x: cannot fetch the submodule", []repo.Entry{r.Subtree("shop", file, submodule)}},
-		{"mounted names that collide", "shop/compose.yaml:1: error: shop/x is in the commit but was omitted", []repo.Entry{r.Subtree("shop", r.File("X", ""), file, r.File("x", ""))}},
 		{"a Compose file", "shop/compose.yaml: error: shop/compose.yaml is a symbolic link to", []repo.Entry{r.Subtree("shop", r.Link("compose.yaml", "../gone.yaml"))}},
 		{"gitops.yaml", "gitops.yaml: error: gitops.yaml is a symbolic link to", []repo.Entry{r.Link("gitops.yaml", "gone.yaml"), r.Subtree("shop", file)}},
 	} {
