@@ -21,7 +21,7 @@ const (
 )
 
 // dockerBridge matches the interface in a rule. A name ends with a NUL, unless it was written with a wildcard.
-var dockerBridge = regexp.MustCompile(`^(docker|br-|br$)`)
+var dockerBridge = regexp.MustCompile(`^(docker|br(-|$))`)
 
 func isDockerUser(c *nftables.Chain) bool { return ofIptables(c) && c.Name == dockerUserChain }
 

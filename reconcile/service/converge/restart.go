@@ -182,11 +182,12 @@ func (p *taskPlanner) countRestarts() int {
 // exitReason describes the exit of the container that ended an attempt.
 func (p *taskPlanner) exitReason(c Container, killed bool) state.Reason {
 	which := ""
-	if isStep(&p.a.Spec, c.Name) {
+	switch {
+	case isStep(&p.a.Spec, c.Name):
 		which = " in its step " + c.Name
-	} else if c.Init {
+	case c.Init:
 		which = " in its init container " + c.Name
-	} else if c.Name != p.a.Spec.Main().Name {
+	case c.Name != p.a.Spec.Main().Name:
 		which = " in its container " + c.Name
 	}
 	switch t := p.mem.Trouble; {
