@@ -41,7 +41,8 @@ func (c *cli) importCheckout(ctx context.Context, o renderOptions, stack string,
 	}
 	changes = slices.DeleteFunc(changes, func(change ignored.Change) bool { return len(change.Variables) == 0 })
 	if len(changes) == 0 {
-		c.note("nothing to store: no stack here uses an ignored file that differs from the stored one")
+		c.note("nothing to store: no stack here uses an ignored file that differs from the stored one; " +
+			"if a stack waits for a file that it does not need, run `gitopsctl approve STACK`")
 	} else if !c.structured() {
 		c.writeTable(t)
 	}

@@ -156,8 +156,8 @@ func (s fileSupplier) recordMissing(k *manifest.Container, m manifest.Mount, dir
 		s.named[dir] = s.Tree.NamedIgnoredFiles(dir)
 	}
 	for _, file := range s.named[dir] {
-		mayBeGenerated := m.Checkout && !slices.Contains(configEndings, path.Ext(file))
-		isNoInput := mayBeGenerated || s.EnvFiles[file] || manifest.IsToolPath(strings.TrimPrefix(file, dir+"/"))
+		mayBeGenerated := m.Checkout && !isWrittenByHand(file)
+		isNoInput := mayBeGenerated || isOutput(file) || s.EnvFiles[file] || manifest.IsToolPath(strings.TrimPrefix(file, dir+"/"))
 		if isNoInput || isCovered(k, m, targetOf(m, dir, file)) || s.isSupplied(file) {
 			continue
 		}
@@ -166,6 +166,23 @@ func (s fileSupplier) recordMissing(k *manifest.Container, m manifest.Mount, dir
 			s.Needs.NamedFiles = append(s.Needs.NamedFiles, file)
 		}
 	}
+}
+
+var (
+	// loginNames are of files that list who may use a program.
+	loginNames = strings.Fields("passwd password htpasswd .htpasswd pwfile passwordfile acl aclfile")
+	// outputNames are of what builds and programs leave behind. A .gitignore lists them whether or not they exist.
+	outputNames = strings.Fields(`dist build out target coverage vendor cache .cache tmp temp logs data
+		package-lock.json yarn.lock pnpm-lock.yaml composer.lock .env.local`)
+)
+
+func isWrittenByHand(file string) bool {
+	return slices.Contains(configEndings, path.Ext(file)) || slices.Contains(loginNames, path.Base(file))
+}
+
+// isOutput reports whether an ignored path is an output or a note. It is stored if it exists, but no stack waits for it.
+func isOutput(file string) bool {
+	return slices.Contains(outputNames, path.Base(file)) || path.Ext(file) == ".md"
 }
 
 // isSupplied reports whether an ignored path has stored files, or data of the stack.
