@@ -91,8 +91,6 @@ func deleteReplyRouting() {
 }
 
 // addListeners gives each port the IPv6 addresses of its local backends that listen there.
-//
-//inplace:ok it completes the new ports of its caller
 func (s *ipv6State) addListeners(ports []names.Port) []names.Port {
 	if s.losesReplies || len(s.Listeners) == 0 {
 		return ports

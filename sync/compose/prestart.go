@@ -146,7 +146,8 @@ func (c *converter) inheritMounts(step, main *manifest.Container) {
 			c.relative[[2]string{step.Name, m.Target}] = name
 		}
 	}
-	slices.SortStableFunc(step.Mounts, func(a, b manifest.Mount) int { return strings.Compare(a.Target, b.Target) })
+	byTarget := func(a, b manifest.Mount) int { return strings.Compare(a.Target, b.Target) }
+	step.Mounts = slices.SortedStableFunc(slices.Values(step.Mounts), byTarget)
 	step.VolumesFrom = append([]manifest.ContainerRef{{Service: main.Name, Container: main.Name}}, main.VolumesFrom...)
 }
 
@@ -172,8 +173,8 @@ func differingTaskKeys(step, service *types.ContainerSpec) (keys []string) {
 // attributeProblems gives the problems of a step, which begin at an index, to its service. It drops those that the step
 // has only inherited.
 func (c *converter) attributeProblems(first int, service string) {
-	ofStep := slices.Clone(c.Problems[first:])
-	c.Problems = c.Problems[:first]
+	ofStep := c.Problems[first:]
+	c.Problems = slices.Clone(c.Problems[:first])
 	for _, p := range ofStep {
 		if p.Service != "" {
 			p.Service = service

@@ -59,7 +59,7 @@ type finder struct {
 	tree    *os.Root
 	stack   *render.StackSurvey
 	ignored map[string]bool
-	files   []File //inplace:ok they are being collected
+	files   []File
 	isFull  bool
 }
 

@@ -52,6 +52,7 @@ func (s *Sealer) Seal() {
 func (s *Sealer) SortSecrets() {
 	for i := range s.Out.Services {
 		for _, k := range s.Out.Services[i].StartOrder() {
+			k.Secrets = slices.Clone(k.Secrets)
 			slices.SortStableFunc(k.Secrets, func(a, b manifest.SecretUse) int { return strings.Compare(a.Target, b.Target) })
 		}
 	}
