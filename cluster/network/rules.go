@@ -134,9 +134,9 @@ func (m *Manager) spec() tableSpec {
 				{text: "to a network: drop", exprs: join(oif(ours), drop())},
 			}, uplinkRules()...)},
 			{name: "outgoing", base: hook(nftables.ChainTypeNAT, nftables.ChainHookPostrouting, 90), rules: []ruleSpec{
+				jumpRule(hostSourceChain), // first, because vipMark is also the mark of public IPv6 clients
 				jumpRule(meshProxiedChain),
 				{text: "from 127.0.0.0/8 to a network: masquerade", exprs: join(oif(ours), fromPrefix(netip.MustParsePrefix("127.0.0.0/8")), masquerade())},
-				jumpRule(hostSourceChain),
 				m.vipOutgoingRule(),
 				{text: "to a network: its chain", exprs: []expr.Any{&expr.Meta{Key: expr.MetaKeyOIFNAME, Register: 1},
 					&expr.Lookup{SourceRegister: 1, SetName: networkSet, IsDestRegSet: true}}},

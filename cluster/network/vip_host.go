@@ -6,6 +6,8 @@ import (
 
 	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"
+
+	"github.com/gitopsd/gitopsd/cluster/keeper/names"
 )
 
 // This file lets the host's own programs use the virtual IPs of some networks.
@@ -28,6 +30,10 @@ const (
 func (m *Manager) specHostClients(spec *tableSpec) {
 	var balance, source []ruleSpec
 	toVIP := join(payload(netDst), inSet(vipSet))
+	// The proxy marks the connections of public clients, which must not get a private source.
+	isUnmarked := []expr.Any{
+		&expr.Meta{Key: expr.MetaKeyMARK, Register: 1}, maskWord(names.PublicClientMark, 0), compare(expr.CmpOpEq, make([]byte, 4)),
+	}
 	for _, c := range m.balancing.HostClients {
 		b, ok := m.networks[c.Network]
 		if !ok || !c.Source.Is4() {
@@ -47,8 +53,9 @@ func (m *Manager) specHostClients(spec *tableSpec) {
 		}
 		for _, task := range c.Direct {
 			source = append(source, ruleSpec{
-				text:  fmt.Sprintf("from the host to %s: from %s", task, c.Source),
-				exprs: join(fromLocalAddress(), prefixMatch(netDst, netip.PrefixFrom(task, task.BitLen())), sourceNAT(c.Source)),
+				text: fmt.Sprintf("from the host to %s: from %s", task, c.Source),
+				exprs: join(isUnmarked, fromLocalAddress(), prefixMatch(netDst, netip.PrefixFrom(task, task.BitLen())),
+					sourceNAT(c.Source)),
 			})
 		}
 	}
