@@ -3,6 +3,7 @@ package api
 import (
 	"os"
 	"strings"
+	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -95,6 +96,8 @@ type Layout struct {
 	// Written lists the mounted repository paths that the stack has written to. This node keeps them in WrittenDir.
 	Written    []WrittenMount `json:"written,omitempty"`
 	WrittenDir string         `json:"writtenDir,omitempty"`
+	// Layers has what the stack's containers on this node have written outside their mounts.
+	Layers []LayerLayout `json:"layers,omitempty"`
 	// IsEjected reports whether Docker has taken over the stack, so that its data here is stale.
 	IsEjected bool `json:"ejected,omitempty"`
 	// CarriesFiles is always set. Without it, gitopsctl 0.12.0 copies no ignored files into repository mounts.
@@ -140,6 +143,14 @@ type ContainerLayout struct {
 	// EnvHashes has the hash of each environment value that is neither sealed nor a template.
 	EnvHashes map[string]string `json:"envHashes,omitempty"`
 	Process   *ProcessLayout    `json:"process,omitempty"`
+}
+
+// LayerLayout locates the writable layer of a container.
+type LayerLayout struct {
+	Container string    `json:"container"` // STACK/NAME
+	Dir       string    `json:"dir"`
+	Created   time.Time `json:"created,omitzero"`
+	Started   time.Time `json:"started,omitzero"` // the last time; zero if the container is gone
 }
 
 // ProcessLayout describes what a container gets besides its image and mounts. Each argument and

@@ -46,6 +46,8 @@ var (
 		"GET /v1/repositories", RoleViewer, clusterScope, "List backup repositories")
 	PrepareRepository = newEndpoint[RepositorySpec, PreparedRepository](
 		"POST /v1/repositories/prepare", RoleAdmin, clusterScope, "Open a backup repository, creating it if needed")
+	NewStateKey = newEndpoint[struct{}, StateKey](
+		"POST /v1/repositories/state-key", RoleAdmin, clusterScope, "Generate a key for backups of the cluster state")
 	ListVolumeBackups = newEndpoint[StackQuery, []VolumeBackup](
 		"GET /v1/volumes/backups", RoleViewer, stackScope, "Show the backup status of services")
 	ListSnapshots = newEndpoint[SnapshotQuery, []Snapshot](
@@ -101,6 +103,12 @@ type RepositoryName struct {
 	Name string `json:"name"`
 }
 
+// StateKey is the result of [NewStateKey]. The cluster does not keep it.
+type StateKey struct {
+	Recipient string `json:"recipient"` // for [Repository.StateRecipient]
+	File      string `json:"file"`      // the private key, for `gitopsd restore --identity`
+}
+
 // PreparedRepository is the result of [PrepareRepository].
 type PreparedRepository struct {
 	Created bool `json:"created"`
@@ -149,7 +157,12 @@ const UnsavedDataHint = "the service needs `x-gitops: backup` or a default in gi
 // VolumeSelection limits a backup to the replicas that use some volumes.
 type VolumeSelection struct {
 	Volumes []string `json:"volumes,omitempty"` // keys of volumes or services; empty means the whole stack
+	// Confirm begins the first upload of a large directory without waiting for its announced time.
+	Confirm bool `json:"confirm,omitempty"`
 }
+
+// NoRoomForCopyHint ends the error of a dump's restore that cannot keep the current data of a host path.
+const NoRoomForCopyHint = "pass --force to load the dump without a copy of the current data"
 
 // VolumeMove holds the options of [MoveVolume].
 type VolumeMove struct {
@@ -224,6 +237,12 @@ type VolumeBackup struct {
 	SnapshotMissing bool `json:"snapshotMissing,omitempty"`
 	// Incomplete says why a restore of the last snapshot would not bring back all of Volumes.
 	Incomplete string `json:"incomplete,omitempty"`
+	// IsPending is set if that is a large directory whose upload is announced, under way or paused. AwaitsConfirmation
+	// is set if [VolumeSelection.Confirm] would begin it.
+	IsPending          bool `json:"pending,omitempty"`
+	AwaitsConfirmation bool `json:"awaitsConfirmation,omitempty"`
+	// KeepsCopy is set if a restore with InPlace first copies the current data.
+	KeepsCopy bool `json:"keepsCopy,omitempty"`
 	// Default is set if the policy comes from the defaults of the source.
 	Default bool `json:"default,omitempty"`
 	// TooLarge has the names of those Volumes that only earlier snapshots contain. Restore one only if a user names it.
@@ -268,6 +287,8 @@ type VolumeOperation struct {
 	Kept string `json:"kept,omitempty"`
 	// RestoredTo is the path on its node to which [RestorePath] has written.
 	RestoredTo string `json:"restoredTo,omitempty"`
+	// IsPostponed is set if the backup of a large directory has ended without a snapshot; see [VolumeBackup.IsPending].
+	IsPostponed bool `json:"postponed,omitempty"`
 	// Waiting says what delays the operation now: an earlier one, a lock, or a repository that fails.
 	Waiting string `json:"waiting,omitempty"`
 	// Nodes has the IDs of the nodes that it needs, from its start until it has succeeded or failed.

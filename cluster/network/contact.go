@@ -3,6 +3,7 @@ package network
 import (
 	"cmp"
 	"context"
+	"encoding/binary"
 	"net"
 	"net/netip"
 	"os"
@@ -111,7 +112,12 @@ type Contact struct {
 	Others  bool
 	// Servers is set if one of them has sent data on a connection that the task had opened.
 	Servers bool
+	// Databases is set if one of the others has done so from the port of PostgreSQL, MySQL or MongoDB.
+	Databases bool
 }
+
+// databasePorts leave out Redis, whose data a new version seldom migrates.
+var databasePorts = []uint16{5432, 3306, 27017}
 
 // WatchUnit begins to count the packets that bring data to a task, which forms a unit with those at some addresses.
 // What a database sends counts too, because it may acknowledge a write that it had received before. The counts begin at
@@ -137,6 +143,11 @@ func (m *Manager) WatchUnit(task string, members []netip.Addr, isDatabase bool) 
 				if addr.Is4() {
 					addTaskRule(conn, chain, matchIPv4(peerOffset, addr.AsSlice()...), count, leave)
 				}
+			}
+			for i := 0; i < len(databasePorts) && !isDatabase; i++ {
+				port := binary.BigEndian.AppendUint16(nil, databasePorts[i])
+				isFromPort := []expr.Any{loadHeader(expr.PayloadBaseTransportHeader, offsetSourcePort, 2), compare(expr.CmpOpEq, port)}
+				addTaskRule(conn, chain, isFromPort, matchProtocol(unix.IPPROTO_TCP), count)
 			}
 			addTaskRule(conn, chain, count)
 		}
@@ -194,6 +205,8 @@ func (c *Contact) add(rule []expr.Any) {
 	switch rule[0].(type) {
 	case *expr.Ct:
 		c.Servers = true
+	case *expr.Payload:
+		c.Databases = true
 	case *expr.Meta:
 		c.Members = true
 	default:

@@ -27,6 +27,17 @@ func (m *Manager) AnsweredClients(task string) (map[netip.AddrPort]bool, error) 
 	return m.findPeers(task, func(s *tcpSocket) bool { return s.isIdle(0) || !s.hasQueuedData && hasSentLast(&s.info) })
 }
 
+// HasClients reports whether a task has a TCP connection with anything but itself.
+func (m *Manager) HasClients(task string) (bool, error) {
+	peers, err := m.findPeers(task, func(*tcpSocket) bool { return true })
+	for peer := range peers {
+		if !peer.Addr().Unmap().IsLoopback() {
+			return true, err
+		}
+	}
+	return false, err
+}
+
 func (m *Manager) findPeers(task string, matches func(*tcpSocket) bool) (map[netip.AddrPort]bool, error) {
 	peers := map[netip.AddrPort]bool{}
 	return peers, m.visitSockets(task, openStates, func(s *tcpSocket) error {

@@ -1,6 +1,7 @@
 package runtime
 
 import (
+	"context"
 	"io"
 	"time"
 
@@ -74,6 +75,12 @@ type HostMount struct {
 	// Real is set if policy evaluated Source as a path without symbolic links. If a container has created one since,
 	// nothing is mounted.
 	Real bool
+}
+
+// Mounter is a runtime that can mount the file system of a volume outside a container.
+type Mounter interface {
+	// Mount creates dir, and replaces what an earlier agent has mounted there.
+	Mount(ctx context.Context, from FileSystem, dir string) (unmount func() error, err error)
 }
 
 // FileSystem is the storage of a volume with its own type: a file server's share, or a device.

@@ -7,6 +7,8 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/network"
 	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
+	"github.com/gitopsd/gitopsd/reconcile/service/converge"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 	"github.com/gitopsd/gitopsd/sync/plain/ctxtime"
 )
 
@@ -57,4 +59,29 @@ func (w *Worker) IsAccessed(task string) bool {
 		}
 	}
 	return false
+}
+
+// databasePollInterval is how often the worker checks whether a new image has used a database.
+const databasePollInterval = time.Second
+
+// reportDataUse adds what the keeper has observed to the reports. It returns when to do that again, or zero.
+func (w *Worker) reportDataUse(assigned []converge.Assignment, now time.Time) (next time.Time) {
+	if w.host.DataKeeper == nil {
+		return next
+	}
+	for i := range assigned {
+		a := &assigned[i]
+		report, isReported := w.lastReports[a.ID]
+		if !isReported {
+			continue
+		}
+		copyTime, hasUsedDatabase, isWatching := w.host.DataKeeper.Observe(a.ID)
+		report.CopyTime = max(a.Last.CopyTime, manifest.Duration(copyTime.Truncate(progressInterval)))
+		report.HasUsedDatabase = a.Last.HasUsedDatabase || hasUsedDatabase
+		w.lastReports[a.ID] = report
+		if isWatching {
+			next = now.Add(databasePollInterval)
+		}
+	}
+	return next
 }

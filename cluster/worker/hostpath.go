@@ -1,10 +1,13 @@
 package worker
 
 import (
+	"context"
+	"fmt"
 	"os"
 	"slices"
 
 	"github.com/gitopsd/gitopsd/cluster/disk/volume"
+	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -19,6 +22,21 @@ func (w *Worker) ResolveHostPath(source, stack, service, path string) (string, e
 // ResolveReadableHostPath is [Worker.ResolveHostPath] for a path that is only read.
 func (w *Worker) ResolveReadableHostPath(source, stack, service, path string) (string, error) {
 	return w.jobOf(source, stack, service).ResolveHostPath(path, true)
+}
+
+// MountServedVolume mounts a service's volume on a file server at a directory of the host.
+func (w *Worker) MountServedVolume(ctx context.Context, source, stack, service, name, dir string) (unmount func() error, err error) {
+	declared := w.jobOf(source, stack, service).Stack.Volumes
+	at := slices.IndexFunc(declared, func(v manifest.Volume) bool { return v.Name == name && !v.Local() })
+	mounter, canMount := w.cfg.Runtime.(runtime.Mounter)
+	if at < 0 || !canMount {
+		return nil, fmt.Errorf("%s has no volume %s on a file server", service, name)
+	}
+	from, err := taskrun.FileSystemOf(ctx, declared[at])
+	if err != nil {
+		return nil, err
+	}
+	return mounter.Mount(ctx, *from, dir)
 }
 
 // jobOf returns a job that can check the mounts of a service.

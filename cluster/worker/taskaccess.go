@@ -28,6 +28,11 @@ func (w *Worker) Signal(ctx context.Context, id, signal string) error {
 // RunningContainers maps the IDs of the running containers to their tasks. It may be called from any goroutine.
 func (w *Worker) RunningContainers() map[string]string { return w.host.RunningContainers() }
 
+// LayersOf returns what the containers of a stack have written outside their mounts.
+func (w *Worker) LayersOf(ctx context.Context, stack string) []taskrun.Layer {
+	return w.host.LayersOf(ctx, stack)
+}
+
 // Mask hides the secrets of a service in a text.
 func (w *Worker) Mask(spec *manifest.Service, text string) (string, error) {
 	return w.host.Mask(spec, text)

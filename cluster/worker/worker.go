@@ -288,6 +288,7 @@ func (w *Worker) step(ctx context.Context, group *sync.WaitGroup, view *state.Vi
 	w.reportDockerFacts(view, assigned)
 	w.reportSockets(ctx, group, view, assigned)
 	out.Wake = earliest(out.Wake, w.reportMemoryKills(ctx, group, view, assigned, now))
+	out.Wake = earliest(out.Wake, w.reportDataUse(assigned, now))
 	out.Wake = earliest(out.Wake, w.trustOwnReports(view, now))
 	out.Wake = earliest(out.Wake, w.makeReachable(ctx, w.routingView(view), assigned))
 	w.publishNetworkHealth()

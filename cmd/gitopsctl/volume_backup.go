@@ -14,6 +14,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/api/report"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 	"github.com/gitopsd/gitopsd/sync/plain"
 )
@@ -66,58 +67,6 @@ func (c *cli) findBackups(ctx context.Context, target string) ([]api.VolumeBacku
 	b.Volumes = []state.Volume{vol.Volume}
 	b.TooLarge = nil // the user has named it
 	return []api.VolumeBackup{b}, err
-}
-
-func (c *cli) volumeBackupCmd() *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "backup TARGET",
-		Short: "Back up volumes now",
-		Long: `Take a snapshot with the consistency of the backup policy, and apply its retention.` +
-			backupTargetHelp,
-		Example:           "  gitopsctl volume backup shop/db",
-		Args:              cobra.ExactArgs(1),
-		ValidArgsFunction: c.complete(oneOf(stackNames)),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			c.scanWorkCopies(cmd.Context(), args[0])
-			backups, err := c.findBackups(cmd.Context(), args[0])
-			if errors.Is(err, errNoBackup) {
-				return c.backUpUnlisted(cmd.Context(), args[0], err)
-			} else if err != nil {
-				return err
-			}
-			var selection api.VolumeSelection
-			for _, b := range backups {
-				selection.Volumes = append(selection.Volumes, volumeKeys(b.Volumes)...)
-			}
-			switch args[0] { // also what is not listed yet, or was too large the last time
-			case backups[0].Stack:
-				selection.Volumes = nil
-			case state.ServiceKey(backups[0].Stack, backups[0].Service):
-				selection.Volumes = append(selection.Volumes, args[0])
-			}
-			return c.runVolumeOperation(cmd.Context(), api.BackUpVolumes.With(api.Operation{Stack: backups[0].Stack},
-				selection))
-		},
-	}
-	return c.withAll(cmd, func(err error) bool { return errors.Is(err, errNoBackup) })
-}
-
-// backUpUnlisted backs up the host paths of a stack or service that was deployed seconds ago. If it has none, it
-// returns unlisted.
-func (c *cli) backUpUnlisted(ctx context.Context, target string, unlisted error) error {
-	var selection api.VolumeSelection
-	stack, _, isService := strings.Cut(target, "/")
-	if isService {
-		selection.Volumes = []string{target}
-	}
-	if stack == "" { // a host path
-		return unlisted
-	}
-	err := c.runVolumeOperation(ctx, api.BackUpVolumes.With(api.Operation{Stack: stack}, selection))
-	if slices.Contains([]api.Kind{api.Conflict, api.NotFound, api.Invalid}, api.KindOf(err)) {
-		return unlisted
-	}
-	return err
 }
 
 func (c *cli) volumeSnapshotsCmd() *cobra.Command {
@@ -180,12 +129,14 @@ type snapshotChoice struct {
 	nodeLost         bool   // select only the volumes of lost nodes
 	node             string // if set, only those of this lost node
 	takesNewest      bool   // even a suspect one, which a rehearsal can confirm
+	needsAll         bool   // data that the snapshots lack is an error
 
 	stack     string
 	selection api.SnapshotSelection
 	described []string
 	taken     map[string]time.Time // of the selected snapshot, by volume name
-	inPlace   bool                 // a selected dump is for a host path
+	hasDump   bool                 // for a host path
+	inPlace   bool                 // a selected dump is loaded over data that is not kept
 }
 
 // volumesIn returns the volumes of b that a snapshot can fill. Only --from fills one with the data of another.
@@ -241,12 +192,17 @@ func (c *cli) chooseSnapshots(ctx context.Context, args []string, choice *snapsh
 	if len(args) > 1 && !api.IsSnapshotID(id) {
 		return fmt.Errorf("invalid snapshot ID %q: use 8 to 64 hex digits", id)
 	}
-	all = slices.DeleteFunc(all, func(s api.Snapshot) bool { return !strings.HasPrefix(s.ID, id) })
+	if id != "" {
+		all = withSiblings(all, id, choice.takesNewest)
+	}
+	var lacks []string
 	for _, b := range backups {
 		for _, vol := range choice.addNewest(all, b, id != "" && len(backups) == 1) {
-			mayLack := vol.Kind.IsWorkCopy() || b.Default // it may be newer than the last backup, or too large
+			isOfService := slices.ContainsFunc(all, func(s api.Snapshot) bool { return s.Service == b.Service })
+			mayLack := vol.Kind.IsWorkCopy() || b.Default || b.IsPending // it may be newer than the last backup
 			switch {
 			case mayLack && choice.isForPath:
+				continue
 			case mayLack && id != "":
 				c.note("WARNING: left out, because snapshot %.8s does not have it: %s", id, vol.Name)
 			case mayLack:
@@ -254,15 +210,38 @@ func (c *cli) chooseSnapshots(ctx context.Context, args []string, choice *snapsh
 			case id == "":
 				return fmt.Errorf("volume %s has no snapshot: select the volumes or the snapshot to use", vol.Name)
 			}
+			if mayLack && !vol.Unwritten && (id == "" || isOfService) {
+				lacks = append(lacks, vol.Name)
+			}
 		}
 	}
 	if len(choice.described) == 0 {
 		return fmt.Errorf("%s has no %s: see `gitopsctl volume snapshots %[1]s`", args[0], strings.TrimSpace("snapshot "+id))
 	}
+	if len(lacks) > 0 && choice.needsAll {
+		return fmt.Errorf("the backup lacks %s, and the rest may not work without that; pass --partial to restore only the rest",
+			report.CleanLine(state.ListSome(lacks)))
+	}
 	if choice.nodeLost {
 		return c.checkNoNewerStandby(ctx, choice, id != "")
 	}
 	return nil
+}
+
+// withSiblings returns the snapshot with an ID. Unless it is wanted alone, it adds those that the same backup has taken
+// of the service's other parts, if one of the two is a large directory.
+func withSiblings(all []api.Snapshot, id string, isAlone bool) []api.Snapshot {
+	named := slices.DeleteFunc(slices.Clone(all), func(s api.Snapshot) bool { return !strings.HasPrefix(s.ID, id) })
+	if len(named) != 1 || isAlone {
+		return named
+	}
+	replica, isSeparate := volumes.SplitReplica(named[0].Replica)
+	return slices.DeleteFunc(slices.Clone(all), func(s api.Snapshot) bool {
+		other, isOtherSeparate := volumes.SplitReplica(s.Replica)
+		isSameRun := s.Service == named[0].Service && volumes.RunOf(s.Operation) == volumes.RunOf(named[0].Operation)
+		isSibling := isSameRun && other == replica && s.Replica != named[0].Replica && (isSeparate || isOtherSeparate)
+		return s.ID != named[0].ID && !isSibling
+	})
 }
 
 // skipTooLarge removes the volumes that have outgrown their backups, and says how to restore them anyway.
@@ -293,6 +272,8 @@ func (c *cli) skipTooLarge(all []api.VolumeBackup) (backups []api.VolumeBackup) 
 // one only if there is no other.
 func (choice *snapshotChoice) addNewest(all []api.Snapshot, b api.VolumeBackup, anyNode bool) []state.Volume {
 	node := b.Volumes[0].Node
+	replica, _ := volumes.SplitReplica(b.Replica)
+	hasOwn := false
 	own := slices.DeleteFunc(slices.Clone(all), func(s api.Snapshot) bool { return s.Foreign })
 	isSuspect := func(s api.Snapshot) bool {
 		why := s.Suspect
@@ -303,14 +284,16 @@ func (choice *snapshotChoice) addNewest(all []api.Snapshot, b api.VolumeBackup, 
 	}
 	good := slices.DeleteFunc(slices.Clone(own), isSuspect)
 	for _, s := range slices.Backward(slices.Concat(all, slices.DeleteFunc(slices.Clone(all), isSuspect), own, good)) {
+		taken, isOfDirectory := volumes.SplitReplica(s.Replica)
 		volumes := choice.volumesIn(s, b)
-		isSeparate := b.Replica == node || s.Replica == s.NodeID || slices.Contains(b.RejectedNodes, s.NodeID)
+		isSeparate := replica == node || taken == s.NodeID || slices.Contains(b.RejectedNodes, s.NodeID)
 		otherNode := !anyNode && isSeparate && s.NodeID != node
-		if len(volumes) == 0 || otherNode || s.Repository != cmp.Or(choice.selection.Repository, b.Repository) {
+		if len(volumes) == 0 || otherNode || hasOwn && !isOfDirectory || s.Repository != cmp.Or(choice.selection.Repository, b.Repository) {
 			continue
 		}
 		use := api.SnapshotUse{Snapshot: s.ID, Service: b.Service, Volumes: volumeKeys(volumes)}
-		choice.selection.Items, choice.inPlace = append(choice.selection.Items, use), choice.inPlace || b.InPlace
+		choice.selection.Items, choice.inPlace = append(choice.selection.Items, use), choice.inPlace || b.InPlace && (!b.KeepsCopy || b.NodeLost)
+		choice.hasDump = choice.hasDump || b.InPlace
 		origin := ""
 		if s.Foreign {
 			origin = report.CleanLine(fmt.Sprintf(", taken by ANOTHER CLUSTER, %s, on node %s", s.Cluster, s.Node))
@@ -342,9 +325,8 @@ func (choice *snapshotChoice) addNewest(all []api.Snapshot, b api.VolumeBackup, 
 		b.Volumes = slices.DeleteFunc(slices.Clone(b.Volumes), func(v state.Volume) bool {
 			return slices.Contains(volumes, v)
 		})
-		if b.Default && s.Service == b.Service { // an older one would bring back a directory that is now left out
-			break
-		}
+		// An older one would bring back a directory that is now left out.
+		hasOwn = hasOwn || b.Default && s.Service == b.Service && !isOfDirectory
 	}
 	return b.Volumes
 }
@@ -414,6 +396,8 @@ func (c *cli) writeBackups(ctx context.Context, stack string) {
 			result = cell{"failed", report.Bad}
 		case b.SnapshotMissing:
 			result = cell{"no snapshot in this repository", report.Bad}
+		case b.IsPending:
+			result = cell{"incomplete", report.Warn}
 		case b.LastSuccess.IsZero():
 			result = cell{"none yet", report.Warn}
 		case b.VerifyError != "":

@@ -149,6 +149,9 @@ func (c *cli) runCheckedOperation(
 		return errors.Join(err, printErr)
 	}
 	for _, op := range done {
+		if op.IsPostponed {
+			continue
+		}
 		if op.Error == "" {
 			fmt.Fprintln(c.out, report.CleanLine(describeVolumeEnd(op, result)))
 		} else if op.OldData {

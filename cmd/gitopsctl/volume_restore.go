@@ -17,19 +17,18 @@ import (
 func (c *cli) volumeRestoreCmd() *cobra.Command {
 	var choice snapshotChoice
 	var op api.Operation
-	var yes, all, keep, replace bool
+	var yes, all, keep, replace, partial bool
 	var only string
 	cmd := &cobra.Command{
 		Use:   "restore TARGET [SNAPSHOT]",
 		Short: "Restore volumes from a snapshot",
 		Long: `Download a snapshot, by default the newest one that is not suspect. Then stop the services that use
 the volumes, put the data in place, and start the services. In a host path, only the files that differ
-change. The old data is kept for seven days; see volume copies. A dump of a host path is loaded over
-the current data instead. Afterward, the command requests the stack's sites, and says if one fails.
-It fails if a job does that has to run again on the restored data.
+change. The old data is kept for seven days; see volume copies. Afterward, the command requests the
+stack's sites, and says if one fails. It fails if a job does that has to run again on the restored data.
 
-With --path, or a path inside a host path as TARGET, bring back only that file or directory. It is
-written beside the live one as NAME.restored-TIME, and no service stops.
+With --path, or a path inside a host path as TARGET, bring back only that file or directory. If it
+still exists, it is written beside the live one as NAME.restored-TIME. No service stops.
 
 With --node-lost, an admin restores the volumes of a lost node on another node. The services start
 only after their data is in place. --all instead of TARGET does so for every stack. A host path that
@@ -49,9 +48,10 @@ has files there keeps them. If they look stale or incomplete, choose --keep or -
 		},
 		ValidArgsFunction: c.complete(oneOf(stackNames)),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if !choice.nodeLost && (op.Node != "" || op.Force) {
-				return errors.New("--to and --force need --node-lost")
+			if !choice.nodeLost && op.Node != "" {
+				return errors.New("--to needs --node-lost")
 			}
+			choice.needsAll = !partial && !(choice.nodeLost && op.Force)
 			if (keep || replace) && (!choice.nodeLost || keep == replace) {
 				return errors.New("--keep and --replace need --node-lost, and exclude each other")
 			}
@@ -79,6 +79,7 @@ has files there keeps them. If they look stale or incomplete, choose --keep or -
 				selection := api.PathSelection{SnapshotSelection: choice.selection, Path: only}
 				return c.runVolumeOperation(cmd.Context(), api.RestorePath.With(op, selection))
 			}
+			choice.inPlace = choice.inPlace || op.Force && choice.hasDump
 			if err := c.confirmDataLoss(cmd.Context(), choice.describeLoss(), yes); err != nil {
 				return err
 			}
@@ -88,7 +89,7 @@ has files there keeps them. If they look stale or incomplete, choose --keep or -
 			} else if choice.selection.Repository != "" {
 				action = api.ImportVolumes
 			}
-			return c.runCheckedOperation(cmd.Context(), action.With(op, choice.selection), c.checkRestoredSites)
+			return c.restoreOrAsk(cmd.Context(), action.With(op, choice.selection))
 		},
 	}
 	cmd.Flags().StringVar(&choice.from, "from", "", "use the snapshots of this `stack`, from any source (admin only)")
@@ -97,12 +98,27 @@ has files there keeps them. If they look stale or incomplete, choose --keep or -
 		"restore the volumes of a lost node on another node (admin only)")
 	cmd.Flags().BoolVar(&all, "all", false, "with --node-lost, restore every stack")
 	cmd.Flags().StringVar(&op.Node, "to", "", "with --node-lost, use this `node` (default: one that fits)")
-	cmd.Flags().BoolVar(&op.Force, "force", false, "with --node-lost, let volumes without a snapshot start empty")
+	cmd.Flags().BoolVar(&op.Force, "force", false,
+		"load a dump without a copy of its host path; with --node-lost, let volumes without a snapshot start empty")
+	cmd.Flags().BoolVar(&partial, "partial", false, "restore although the backup lacks some of the data")
 	cmd.Flags().BoolVar(&keep, "keep", false, "with --node-lost, use the files of a host path even if they look stale")
 	cmd.Flags().BoolVar(&replace, "replace", false, "with --node-lost, restore a host path even if it has files")
 	cmd.Flags().StringVar(&only, "path", "", "restore only this `path`, on the host or in the container, beside the live data")
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt")
 	return cmd
+}
+
+// restoreOrAsk offers to load a dump without a way back if its host path cannot be copied.
+func (c *cli) restoreOrAsk(ctx context.Context, request api.Operation) error {
+	err := c.runCheckedOperation(ctx, request, c.checkRestoredSites)
+	if err == nil || !strings.HasSuffix(err.Error(), api.NoRoomForCopyHint) || c.request != "" {
+		return err
+	}
+	if c.ask(ctx, "there is no room for a copy of the current data, so this restore cannot be undone", "--force") != nil {
+		return err
+	}
+	request.Force = true
+	return c.runCheckedOperation(ctx, request, c.checkRestoredSites)
 }
 
 // findHostPathAround returns the name of the innermost backed-up host path that contains a target, or "". That is also
@@ -166,7 +182,7 @@ func (c *cli) rollBackWithData(ctx context.Context, op api.Operation, yes, parti
 		patience = waitLimit
 	}
 	var problem error
-	request := api.RollBackWithData.With(op, api.VolumeOperationRef{ID: plan.Backup, Partial: len(plan.Lacks) > 0})
+	request := api.RollBackWithData.With(op, api.VolumeOperationRef{ID: plan.Backup, Partial: partial})
 	err = c.runCheckedOperation(ctx, request, func(ctx context.Context, stack string) error {
 		problem = c.checkRolledBackStack(ctx, stack, patience)
 		return problem

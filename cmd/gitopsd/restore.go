@@ -27,6 +27,8 @@ const restorePause = `Scheduling is paused until the newest state has been read 
 the backup. Running tasks are adopted. If neither is possible, gitopsctl status shows why, and
 gitopsctl approve --restore resumes; jobs that ran after the backup may then run again.`
 
+var errNoIdentity = errors.New("--identity is required: pass the age-keygen file with the backup's private key")
+
 func restoreCmd(o *options) *cobra.Command {
 	var keyFile string
 	var same bool
@@ -35,7 +37,8 @@ func restoreCmd(o *options) *cobra.Command {
 		Use:   "restore FILE --identity KEYFILE",
 		Short: "Restore a cluster on this machine from a backup",
 		Long: `Restore sources, stacks, approvals, history and secrets from a file written by gitopsctl backup.
-With --password-file, FILE is the URL of a backup repository that has the cluster state.
+With --password-file, FILE is the URL of a backup repository that has the cluster state. A repository
+that keeps its own state key needs no --identity.
 
 By default this creates a new cluster with its own ID and keys, which cannot interfere with the old
 one. The old nodes are not members, and access tokens and contexts must be created again.
@@ -52,10 +55,13 @@ gitopsctl volume restore --all --node-lost.`,
 			if err := o.complete(); err != nil {
 				return err
 			}
-			if keyFile == "" {
-				return errors.New("--identity is required: pass the age-keygen file with the backup's private key")
+			if keyFile == "" && !cmd.Flag("password-file").Changed {
+				return errNoIdentity
 			}
-			open := func() (*os.File, error) { return repository.open(cmd, args[0]) }
+			open := func() (*os.File, []byte, error) {
+				f, err := repository.open(cmd, args[0])
+				return f, repository.key, err
+			}
 			return restore(o, open, keyFile, same, cmd.OutOrStdout())
 		},
 	}
@@ -65,27 +71,44 @@ gitopsctl volume restore --all --node-lost.`,
 	return cmd
 }
 
+// readIdentity returns the key in a file, or nil without a file.
+func readIdentity(keyFile string) (*seal.Key, error) {
+	if keyFile == "" {
+		return nil, nil //nolint:nilnil // the repository may have the key
+	}
+	text, err := os.ReadFile(keyFile)
+	if err != nil {
+		return nil, fmt.Errorf("--identity: %w", err)
+	}
+	defer clear(text)
+	key, err := seal.ParseKey(text)
+	if err != nil {
+		return nil, fmt.Errorf("--identity %s: %w", keyFile, err)
+	}
+	return key, nil
+}
+
 // restore fills the data directory. What is not whole goes again.
-func restore(o *options, open func() (*os.File, error), keyFile string, same bool, out io.Writer) (err error) {
+func restore(o *options, open func() (backup *os.File, key []byte, err error), keyFile string, same bool, out io.Writer) (err error) {
 	o.logLevel = "error"
 	log, err := o.logger()
 	if err != nil {
 		return err
 	}
-	text, err := os.ReadFile(keyFile)
+	person, err := readIdentity(keyFile)
 	if err != nil {
-		return fmt.Errorf("--identity: %w", err)
+		return err
 	}
-	person, err := seal.ParseKey(text)
-	clear(text)
-	if err != nil {
-		return fmt.Errorf("--identity %s: %w", keyFile, err)
-	}
-	f, err := open()
+	f, storedKey, err := open()
 	if err != nil {
 		return fmt.Errorf("restore: %w", err)
 	}
 	defer f.Close()
+	if person == nil {
+		if person, err = seal.ParseKey(storedKey); err != nil {
+			return errNoIdentity
+		}
+	}
 	if err := os.MkdirAll(o.dataDir, 0o711); err != nil {
 		return fmt.Errorf("create the data directory: %w", err)
 	}

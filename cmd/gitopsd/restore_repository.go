@@ -23,6 +23,7 @@ type stateRepository struct {
 	spec     api.RepositorySpec
 	snapshot string
 	files    []credentialFile
+	key      []byte // the state key, if the repository keeps it
 }
 
 type credentialFile struct {
@@ -69,7 +70,7 @@ func (r *stateRepository) open(cmd *cobra.Command, location string) (*os.File, e
 	defer cancel()
 	err = os.Remove(spool.Name())
 	if err == nil {
-		err = volumeops.FetchClusterState(ctx, r.spec, r.snapshot, spool)
+		r.key, err = volumeops.FetchClusterState(ctx, r.spec, r.snapshot, spool)
 	}
 	if err == nil {
 		_, err = spool.Seek(0, io.SeekStart)

@@ -106,7 +106,11 @@ func keepWorkCopy(v *state.View, spec manifest.Service, vol state.Volume) (_ man
 	asData := strings.ReplaceAll(source, "../", "up/") // data stays below its stack's directory
 	for i := range spec.Containers {
 		for k, m := range spec.Containers[i].AllMounts() {
-			if !data.IsPathKind(m.Kind) || !m.Local() || m.Source != asData || hasDataDirectory(v, vol.Stack, asData) {
+			if !data.IsPathKind(m.Kind) || !m.Local() || m.Source != asData {
+				continue
+			}
+			isOutdatedSeed := m.Seed && hasWorkedWith(v, vol) // the work copy has taken over its files
+			if hasDataDirectory(v, vol.Stack, asData) && !isOutdatedSeed {
 				continue
 			}
 			kept := manifest.Mount{
@@ -136,6 +140,15 @@ func keepWorkCopy(v *state.View, spec manifest.Service, vol state.Volume) (_ man
 func hasDataDirectory(v *state.View, stack, source string) bool {
 	return data.WrittenCopy(v, data.Key(manifest.MountData, stack+"/"+source)) != nil ||
 		data.WrittenCopy(v, data.Key(manifest.MountContent, stack+"/"+source)) != nil
+}
+
+// hasWorkedWith reports whether the last working version of a service mounts a work copy.
+func hasWorkedWith(v *state.View, vol state.Volume) bool {
+	return lookup.HasService(v, vol.Stack, func(svc *state.Service) bool {
+		return lookup.HasMount(v.ServiceSpec(svc.Stable), func(m manifest.Mount) bool {
+			return m.Checkout && data.MountKey(vol.Stack, m) == data.HomeKey(vol)
+		})
+	})
 }
 
 // deployedWorkCopy returns a mount of the work copy that a service has, or else the fallback.

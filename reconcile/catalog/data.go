@@ -5,6 +5,7 @@ import "github.com/gitopsd/gitopsd/sync/manifest"
 // The IDs about data, its placement and its copies.
 const (
 	BackupDamaged           = "backup.damaged"
+	BackupAnnounced         = "backup.announced"
 	BackupFailed            = "backup.failed"
 	BackupIncomplete        = "backup.incomplete"
 	BackupLapsed            = "backup.lapsed"
@@ -71,6 +72,7 @@ const (
 
 var dataRows = map[string]Row{
 	BackupDamaged:              {Alert: Urgent, Kind: "backup"},
+	BackupAnnounced:            {Alert: Urgent, Kind: "backup"},
 	BackupFailed:               {Alert: Urgent, Kind: "backup"},
 	BackupIncomplete:           {Alert: Urgent, Kind: "backup"},
 	BackupLapsed:               {Alert: Urgent, Kind: "backup"},

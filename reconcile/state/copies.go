@@ -43,6 +43,10 @@ type Copy struct {
 	Path    string   `json:"path,omitempty"`
 	Skipped string   `json:"skipped,omitempty"`
 	LeftOut []string `json:"leftOut,omitempty"` // relative paths
+	// HasList is set if the copy has only some files of a large directory. Outdated says why a checkpoint's other files
+	// are no longer as they were, once its node has found that out.
+	HasList  bool   `json:"hasList,omitempty" since:"16"`
+	Outdated string `json:"outdated,omitempty" since:"16"`
 	// Images has, by service, the images that last used the data.
 	Images map[string]string `json:"images,omitempty"`
 	// Release is the one that had those images before a checkpoint. Without it, IsInterim is only a guess.
@@ -54,7 +58,8 @@ type Copy struct {
 	IsIndirect bool `json:"indirect,omitempty"`
 	// IsInterim marks data on which Images were not seen to work, or that they left for older ones.
 	IsInterim bool `json:"interim,omitempty"`
-	// IsExclusive is set while only Task has used the data since, and its node watches for clients.
+	// IsExclusive is set while only Task has used the data since, and its node watches for clients. A record without
+	// data has it too, because an undo needs no copy of what has not changed.
 	IsExclusive bool `json:"exclusive,omitempty"`
 	// HasUnloggedTables marks the copy of a running PostgreSQL whose restore would empty such tables.
 	HasUnloggedTables bool `json:"unlogged,omitempty" since:"12"`
@@ -77,11 +82,6 @@ const SkippedEvicted = "was deleted to make room"
 
 // IsGap reports whether the record stands for data that a checkpoint lacks, and that is worth a mention.
 func (c *Copy) IsGap() bool { return c.Skipped != "" && c.Skipped != SkippedSystemPath }
-
-// IsEssentialGap reports whether a checkpoint is incomplete without that data: it is a database, or was evicted.
-func (c *Copy) IsEssentialGap() bool {
-	return c.IsGap() && (c.IsIndirect || c.Skipped == SkippedEvicted)
-}
 
 // IsUsable reports whether the copy can be restored.
 func (c *Copy) IsUsable() bool { return c.Path != "" && !c.IsDiscarded }

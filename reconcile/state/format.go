@@ -29,6 +29,7 @@ const OldestPeerFormat = 15
 
 // Each of these is the first log format with what its comment names.
 const (
+	LargeDataFormat   = 16 // separate backups of large directories, and checkpoints that list files
 	ProxiesFormat     = 16 // [Stack.ProxyLists]
 	StoredFilesFormat = 16 // [manifest.VariableScope.Mounted]
 )

@@ -178,6 +178,10 @@ type Report struct {
 	PassesImageCheck bool `json:"passesImageCheck,omitempty" since:"15"`
 	// PreStarted is set once the task has steps of pre_start behind it, so that no later attempt runs them.
 	PreStarted bool `json:"preStarted,omitempty" since:"16"`
+	// CopyTime is how long the task has waited for a checkpoint that was advancing. It counts toward no deadline.
+	CopyTime manifest.Duration `json:"copyTime,omitzero" since:"16"`
+	// HasUsedDatabase is set once the task's new image has had a reply from the port of a database that no checkpoint has.
+	HasUsedDatabase bool `json:"usedDatabase,omitempty" since:"16"`
 }
 
 // Outage spans the failures of a task that follow each other closely. Its times are seconds on the node's clock.

@@ -75,6 +75,7 @@ func (h *BackupHistory) AddResults(op *Operation, service string, current []Part
 		result, s := h.Results[part.Replica], part.Snapshot
 		result.Error = op.Error
 		result.IsUnreachable = op.IsUnreachable
+		result.AwaitsNode = op.WasCutOff && op.Trigger != Update && part.Replica != ClusterState
 		if isSaved {
 			result.LastSuccess, result.Snapshot, result.Bytes, result.Suspect = s.Time, s.ID, s.Bytes, s.Suspect
 			h.Saved[part.Replica] = part.Volumes

@@ -110,6 +110,12 @@ type Operation struct {
 	Existing ExistingFiles `json:"existing,omitempty" since:"11"`
 	// Extract makes a verification write this relative path of its one volume beside the live data.
 	Extract string `json:"extract,omitempty" since:"11"`
+	// IsConfirmed lets a backup begin a first upload that has only just been announced.
+	IsConfirmed bool `json:"confirmed,omitempty" since:"16"`
+	// IsRepeat marks a backup that takes the place of one whose node was off.
+	IsRepeat bool `json:"repeat,omitempty" since:"16"`
+	// IsPartial lets the restore of a checkpoint leave a directory alone whose listed files have changed.
+	IsPartial bool `json:"partial,omitempty" since:"16"`
 
 	Phase    OperationPhase `json:"phase"`
 	Started  time.Time      `json:"started"` // wall time; the others are log times
@@ -124,6 +130,8 @@ type Operation struct {
 	OldData  bool           `json:"oldData,omitempty"`
 	// IsUnreachable is set if Error is about a repository that could not be opened.
 	IsUnreachable bool `json:"unreachable,omitempty" since:"14"`
+	// WasCutOff is set if Error is about a node that was unreachable, or whose agent has restarted.
+	WasCutOff bool `json:"cutOff,omitempty" since:"16"`
 	// IsAbandoned is set once an operator has given up reverting a failed restore.
 	IsAbandoned bool `json:"abandoned,omitempty" since:"11"`
 	// IsListed is set while the old data is among [state.Copies].
@@ -240,7 +248,8 @@ func (op *Operation) PendingNodes(v *state.View) []string {
 	return slices.DeleteFunc(op.Workers(), func(node string) bool {
 		r, _ := op.ReportOf(v, node)
 		isTracked := func(vol state.Volume) bool { return vol.Node == node && v.Volumes.Ref(Key(vol)) != nil }
-		abandoned := op.Phase == Reverting && !slices.ContainsFunc(op.Volumes(), isTracked) &&
+		hasShared := slices.ContainsFunc(op.Parts, func(p Part) bool { return p.IsShared && p.Node == node })
+		abandoned := op.Phase == Reverting && !slices.ContainsFunc(op.Volumes(), isTracked) && !hasShared &&
 			(len(op.Lost) == 0 || !IsReachable(v, node)) // a recovery swaps before it has the records
 		return r.Done || abandoned || v.Nodes.Ref(node) == nil
 	})
@@ -262,7 +271,8 @@ func (op *Operation) LoadsDump() bool {
 // Stops reports whether the operation stops the users of a part.
 func (op *Operation) Stops(p Part) bool {
 	if op.Kind == Backup {
-		return p.Policy.Consistency == manifest.ConsistencyStopped && len(p.Volumes) > 0
+		needsStop := !p.IsSeparate() || p.Snapshot.NeedsStop
+		return p.Policy.Consistency == manifest.ConsistencyStopped && len(p.Volumes) > 0 && needsStop
 	}
 	return op.Kind != Verify
 }

@@ -15,7 +15,7 @@ var claimedActions = map[OperationKind]VolumeAction{
 func operationClaims(v *state.View) (all []Claim) {
 	for id, e := range Operations.All(v) {
 		op := &e.Value
-		if claimedActions[op.Kind] == "" || op.Phase == Queued || op.IsDecided() {
+		if claimedActions[op.Kind] == "" || op.Phase == Queued || op.IsDecided() || op.IsUploadingLive() {
 			continue
 		}
 		c := Claim{Action: claimedActions[op.Kind], ID: id}

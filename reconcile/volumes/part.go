@@ -13,6 +13,9 @@ import (
 type Size struct {
 	Bytes   int64 `json:"bytes"`             // the sum of the files' lengths
 	Partial bool  `json:"partial,omitempty"` // the node stopped counting
+	// DiskBytes is the space that they take, and DatabaseBytes the sum of the lengths of those that belong to databases.
+	DiskBytes     int64 `json:"diskBytes,omitempty" since:"16"`
+	DatabaseBytes int64 `json:"databaseBytes,omitempty" since:"16"`
 	// NoData says why the path cannot hold a program's data, as for a socket.
 	NoData string `json:"noData,omitempty"`
 	// LacksLog is set for a single file that is a SQLite database with a write-ahead log.
@@ -32,11 +35,12 @@ type Part struct {
 	Snapshot PartSnapshot   `json:"snapshot,omitzero"`
 	// Copy is the ID of the [state.Copy] that is restored instead of a snapshot.
 	Copy string `json:"copy,omitempty"`
-	// InPlace marks the dump of host paths and devices, which are never swapped or emptied.
+	// InPlace marks the dump of host paths and devices, which are never swapped or emptied. Its restore first copies
+	// those that are among HostPaths.
 	InPlace bool `json:"inPlace,omitempty"`
 	// FormerPath is where the service wrote its data instead of the volumes when the backup began.
 	FormerPath string `json:"formerPath,omitempty"`
-	// HostPaths has the location of each volume that is a host path, by its name. It is empty with InPlace.
+	// HostPaths has the location of each volume that is a host path, by its name.
 	HostPaths map[string]string `json:"hostPaths,omitempty"`
 	// Destinations has the location of each host path on the new node of a move, by the name of its volume.
 	Destinations map[string]string `json:"destinations,omitempty"`
@@ -45,6 +49,8 @@ type Part struct {
 
 	// Unstopped has the keys of the services that can write to the host paths through a parent, and keep running.
 	Unstopped []string `json:"unstopped,omitempty" since:"11"`
+	// IsShared marks shared storage. Its volume has no record, and its node is any that can reach it.
+	IsShared bool `json:"shared,omitempty" since:"16"`
 
 	TooLarge      []string `json:"-"` // the names of the volumes that new backups leave out
 	IsUnreachable bool     `json:"-"` // its node was, when the part was planned; its failure must not be that of others
@@ -70,6 +76,12 @@ type PartSnapshot struct {
 	Extracted string `json:"extracted,omitempty" since:"11"`
 	// HostFiles counts the new and changed files of host paths that a restore has set aside.
 	HostFiles int `json:"hostFiles,omitempty" since:"12"`
+	// NeedsStop is set if the live upload of a separate part has to be finished while its writers are stopped.
+	NeedsStop bool `json:"needsStop,omitempty" since:"16"`
+	// Paused says why such an upload has ended without a snapshot.
+	Paused string `json:"paused,omitempty" since:"16"`
+	// Stored estimates the space that the part's snapshots take in their repository.
+	Stored int64 `json:"stored,omitempty" since:"16"`
 }
 
 // IsPlainDefault reports whether a policy is the default, and stops its service together with the rest of the stack.
@@ -130,7 +142,7 @@ func (p Part) ReadyTask(v *state.View, stack string) *state.Task {
 func (p Part) Joins(group []Part) bool {
 	return !slices.ContainsFunc(group, func(o Part) bool {
 		areDefaults := IsPlainDefault(&p.Policy) && IsPlainDefault(&o.Policy)
-		return !areDefaults || o.Service == p.Service || o.IsUnreachable != p.IsUnreachable
+		return !areDefaults || p.IsSeparate() || o.IsSeparate() || o.Service == p.Service || o.IsUnreachable != p.IsUnreachable
 	})
 }
 
@@ -173,5 +185,5 @@ func (p Part) Destination() string { return p.Destinations[p.Volumes[0].Name] }
 // NeedsSizes reports whether the part's backup depends on what is on the disk.
 func (p Part) NeedsSizes() bool {
 	savesFiles := len(p.Volumes) > 0 && p.Policy.Consistency != manifest.ConsistencyDump
-	return savesFiles && (p.Policy.MaxSize > 0 || len(p.HostPaths) > 0)
+	return savesFiles && (p.Policy.MaxSize > 0 || len(p.HostPaths) > 0 || p.IsSeparate())
 }

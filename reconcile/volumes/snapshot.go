@@ -32,6 +32,8 @@ type BackupResult struct {
 	Error       string    `json:"error,omitempty"`
 	// IsUnreachable is set if Error is about a repository that could not be opened.
 	IsUnreachable bool `json:"unreachable,omitempty" since:"14"`
+	// AwaitsNode is set if the backup is repeated once its node is back.
+	AwaitsNode bool `json:"awaitsNode,omitempty" since:"16"`
 	// Suspect says why the last successful backup may not restore the data.
 	Suspect string `json:"suspect,omitempty"`
 	// RetentionError says why old snapshots could not be deleted.
@@ -49,6 +51,7 @@ type Snapshot struct {
 	Repository  string               `json:"repository"`
 	Time        time.Time            `json:"time"`
 	Bytes       int64                `json:"bytes"`
+	Added       int64                `json:"-"` // the space that it added to the repository
 	Cluster     string               `json:"cluster"`
 	Node        string               `json:"node"` // name
 	NodeID      string               `json:"nodeId"`

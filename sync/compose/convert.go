@@ -55,7 +55,6 @@ type part struct {
 
 // convertStack fills c.Out. It returns false if a limit or cancellation stopped it.
 func (c *converter) convertStack() bool {
-	c.DefaultBackup = c.settings.File.Defaults.Backup
 	c.volumes()
 	c.networks()
 	c.secrets()

@@ -25,11 +25,18 @@ type Backup struct {
 	Verify *BackupVerify `json:"verify,omitempty"`
 	// Default marks a policy that comes from the defaults of the source. Its service may have no data.
 	Default bool `json:"default,omitzero" since:"10"`
-	// MaxSize is set if the policy covers host paths. A larger directory is left out unless Include has its mount.
+	// MaxSize is set if the policy covers host paths. Unless Include has its mount, a larger directory is uploaded
+	// separately, or left out if [Backup.HasSizeLimit].
 	MaxSize Bytes `json:"maxSize,omitzero" since:"10"`
 	// Include lists the targets of mounts that are backed up whatever their size and host path.
 	Include []string `json:"include,omitempty" since:"10"`
 }
+
+// LargeDirectory is the [Backup.MaxSize] of a policy that declares none.
+const LargeDirectory Bytes = 10 << 30
+
+// HasSizeLimit reports whether the policy declares a maxSize.
+func (b *Backup) HasSizeLimit() bool { return b.MaxSize > 0 && b.MaxSize != LargeDirectory }
 
 // BackupVerify configures the rehearsal of a restore (x-gitops: backup: verify).
 type BackupVerify struct {

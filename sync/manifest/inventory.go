@@ -55,7 +55,7 @@ var inventory = map[DataKind]map[Guard]string{
 		GuardApproval:  guarded,
 		GuardMigration: "Only with a single writer",
 		GuardNode:      "Not needed",
-		GuardBackup:    "Named as left out",
+		GuardBackup:    "Yes, once; not that of a plugin",
 		GuardMove:      "Not needed",
 		GuardSize:      "No",
 	},
@@ -127,6 +127,13 @@ func (s *Stack) KindOfVolume(kind MountKind, name string) DataKind {
 		}
 	}
 	return DataVolume
+}
+
+// CanSaveShared reports whether a mount is shared storage that a node can read without a container: a host path, or
+// the volume of a file server.
+func (s *Stack) CanSaveShared(m Mount) bool {
+	isServed := s.KindOfVolume(m.Kind, m.Source) == DataShared
+	return s.KindOfMount(m) == DataShared && (isServed || s.HostPathOf(m.Kind, m.Source) != "")
 }
 
 // HostPathOf returns the host path behind a bind mount or a volume that binds one, or "". name is the mount's source.

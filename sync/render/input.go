@@ -29,6 +29,7 @@ type Input struct {
 
 	loader    *Loader
 	rendering *Rendering
+	converter *Converter // of the last call of NewStack
 	resources resources
 	storeKeys map[string][]manifest.Variable // of the paths that were read, by origin
 }
@@ -58,6 +59,7 @@ func (in *Input) NewStack(doc extension.Document, extensions map[string]any) *Co
 		SecretValues: map[string][]byte{},
 	})
 	c.Resources = &in.resources
+	in.converter = c
 	var own extension.Stack
 	c.Decode(extensions, &own, "")
 	in.Settings.Apply(c, &own)

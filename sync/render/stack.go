@@ -88,6 +88,9 @@ func readOptIn(ctx context.Context, reader Reader, in *Input, r *Rendering) {
 	default:
 		reader.Read(ctx, in, &r.Result)
 		r.Found, r.IsNotAStack = found, false
+		if in.converter != nil {
+			in.converter.ApplyDefaultBackup()
+		}
 	}
 }
 

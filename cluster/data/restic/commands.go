@@ -27,6 +27,7 @@ type message struct {
 	Files    int64  `json:"files_done"`
 	Total    int64  `json:"total_bytes"`
 	Size     int64  `json:"total_bytes_processed"`
+	Added    int64  `json:"data_added_packed"`
 	Snapshot string `json:"snapshot_id"`
 	Error    struct {
 		Message string `json:"message"`
@@ -147,6 +148,11 @@ func (r *Repository) Backup(ctx context.Context, s *api.Snapshot, in Input, prog
 	var summary message
 	err := r.run(ctx, stdin, follow(progress, &summary), args...)
 	s.ID, s.Bytes = summary.Snapshot, summary.Size
+	if lacksSnapshot(err) && s.ID == "" && !in.Reread && in.File == nil { // the parent, or one that restic read in its search
+		in.Reread = in.Parent == ""
+		in.Parent = ""
+		return r.Backup(ctx, s, in, progress)
+	}
 	if hasLostParent(err) && api.IsSnapshotID(s.ID) && !in.Reread && in.File == nil {
 		if forgetErr := r.Forget(ctx, []string{s.ID}, false); forgetErr != nil {
 			return errors.Join(err, forgetErr)
@@ -163,7 +169,7 @@ func (r *Repository) Backup(ctx context.Context, s *api.Snapshot, in Input, prog
 
 // AllSnapshots lists the snapshots of all stacks, oldest first.
 func (r *Repository) AllSnapshots(ctx context.Context) ([]api.Snapshot, error) {
-	return r.list(ctx, "--tag="+markerTag)
+	return r.listTagged(ctx, markerTag)
 }
 
 // LacksSnapshot reports whether the repository in a directory certainly does not have a snapshot. It needs no
@@ -184,42 +190,6 @@ func LacksRepository(dir string) bool {
 	return errors.Is(err, os.ErrNotExist)
 }
 
-// Snapshot returns a snapshot by its ID.
-func (r *Repository) Snapshot(ctx context.Context, id string) (api.Snapshot, error) {
-	if api.IsSnapshotID(id) {
-		if found, err := r.list(ctx, id); err != nil || len(found) == 1 {
-			return append(found, api.Snapshot{})[0], err
-		}
-	}
-	return api.Snapshot{}, fmt.Errorf("repository %s: snapshot %.8s does not exist or is unreadable; "+
-		"see `gitopsctl volume snapshots`", r.Name, id)
-}
-
-func (r *Repository) list(ctx context.Context, filter string) ([]api.Snapshot, error) {
-	return r.listMarked(ctx, markerTag, filter)
-}
-
-func (r *Repository) listMarked(ctx context.Context, marker, filter string) (all []api.Snapshot, err error) {
-	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
-	defer cancel()
-	var stored []storedSnapshot
-	invalid := io.ErrUnexpectedEOF
-	out := &lineWriter{handle: func(line []byte) { invalid = json.Unmarshal(line, &stored) }}
-	if err := r.run(ctx, nil, out, "snapshots", "--json", "--no-lock", filter); err != nil {
-		return nil, err
-	}
-	if invalid != nil {
-		return nil, fmt.Errorf("repository %s: read the list of snapshots: %w", r.Name, invalid)
-	}
-	for _, s := range stored {
-		if api.IsSnapshotID(s.ID) && slices.Contains(s.Tags, marker) {
-			all = append(all, s.decode(r.Name))
-		}
-	}
-	slices.SortStableFunc(all, func(a, b api.Snapshot) int { return a.Time.Compare(b.Time) })
-	return all, nil
-}
-
 // HasPath reports whether a snapshot has a file or directory.
 func (r *Repository) HasPath(ctx context.Context, id, path string) (found bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
@@ -234,19 +204,24 @@ func (r *Repository) HasPath(ctx context.Context, id, path string) (found bool, 
 	return found, err
 }
 
-// Walk calls visit for the directories and regular files of a snapshot at and below a path, with their relative names.
-func (r *Repository) Walk(ctx context.Context, id, path string, visit func(rel string, isFile bool, modified time.Time)) error {
+// Node is an entry of a snapshot.
+type Node struct {
+	Path     string    `json:"path"`
+	Type     string    `json:"type"` // such as file, dir or symlink
+	Size     int64     `json:"size"`
+	Modified time.Time `json:"mtime"`
+}
+
+// Walk calls visit for the entries of a snapshot at and below a path, with their relative names. A directory precedes
+// its entries.
+func (r *Repository) Walk(ctx context.Context, id, path string, visit func(rel string, node Node)) error {
 	out := &lineWriter{handle: func(line []byte) {
-		var node struct {
-			Path     string    `json:"path"`
-			Type     string    `json:"type"`
-			Modified time.Time `json:"mtime"`
-		}
-		if json.Unmarshal(line, &node) != nil || node.Type != "file" && node.Type != "dir" {
+		var node Node
+		if json.Unmarshal(line, &node) != nil || node.Type == "" {
 			return
 		}
 		if rel, err := filepath.Rel(path, node.Path); err == nil && filepath.IsLocal(rel) {
-			visit(rel, node.Type == "file", node.Modified)
+			visit(rel, node)
 		}
 	}}
 	return r.run(ctx, nil, out, "ls", "--json", "--no-lock", "--recursive", id, path)
@@ -254,11 +229,27 @@ func (r *Repository) Walk(ctx context.Context, id, path string, visit func(rel s
 
 var globEscaper = strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`)
 
+// maxArguments is how many snapshots or paths one command gets.
+const maxArguments = 1000
+
 // Restore writes one path of a snapshot into dir, under its base name, and verifies the files.
 func (r *Repository) Restore(ctx context.Context, id, path, dir string, progress Progress) error {
-	// Restoring the parent also restores the owner and mode of the path itself.
-	return r.read(ctx, follow(progress, new(message)), "restore", "--json", "--sparse", "--verify",
-		"--target="+dir, "--include=/"+globEscaper.Replace(filepath.Base(path)), id+":"+filepath.Dir(path))
+	return r.RestoreSome(ctx, id, path, []string{"."}, dir, progress)
+}
+
+// RestoreSome is [Repository.Restore] for some relative names below the path.
+func (r *Repository) RestoreSome(ctx context.Context, id, path string, names []string, dir string, progress Progress) error {
+	for chunk := range slices.Chunk(names, maxArguments) {
+		args := []string{"restore", "--json", "--sparse", "--verify", "--target=" + dir}
+		for _, name := range chunk {
+			args = append(args, "--include=/"+globEscaper.Replace(filepath.Join(filepath.Base(path), name)))
+		}
+		// Restoring the parent also restores the owner and mode of the path itself.
+		if err := r.read(ctx, follow(progress, new(message)), append(args, id+":"+filepath.Dir(path))...); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // Dump writes a file of a snapshot, or a directory as a tar archive. It bypasses the cache, so it
@@ -269,10 +260,19 @@ func (r *Repository) Dump(ctx context.Context, id, path string, w io.Writer) err
 
 // Forget deletes snapshots. With prune, it also deletes the data that no snapshot needs any more.
 func (r *Repository) Forget(ctx context.Context, ids []string, prune bool) error {
-	const batch = 1000
-	for chunk := range slices.Chunk(ids, batch) {
-		if err := r.run(ctx, nil, nil,
-			append([]string{"forget", fmt.Sprint("--prune=", prune)}, chunk...)...); err != nil {
+	forget := func(some []string) error {
+		return r.run(ctx, nil, nil, append([]string{"forget", fmt.Sprint("--prune=", prune)}, some...)...)
+	}
+	for chunk := range slices.Chunk(ids, maxArguments) {
+		err := forget(chunk)
+		if lacksSnapshot(err) { // since restic 0.20, also if another node has just deleted one
+			if left, listErr := r.existing(ctx, chunk); listErr == nil && len(left) == 0 {
+				err = nil
+			} else if listErr == nil && len(left) < len(chunk) {
+				err = forget(left)
+			}
+		}
+		if err != nil {
 			return err
 		}
 	}

@@ -242,6 +242,9 @@ func explain(ctx context.Context, command string, err error, output string) erro
 	if err := CheckVersion(ctx); err != nil {
 		return err
 	}
+	if match := unreadableSnapshot.FindStringSubmatch(output); match != nil {
+		return fmt.Errorf("restic failed to load snapshot %s; %s", match[1], adviseOnSnapshotFile(match[1]))
+	}
 	return fmt.Errorf("restic failed (%w): %s", err, output)
 }
 

@@ -89,7 +89,8 @@ func encodeTags(s *api.Snapshot) []string {
 func (stored storedSnapshot) decode(repository string) api.Snapshot {
 	s := api.Snapshot{
 		ID: stored.ID, Repository: repository, Time: stored.Time.UTC(), Node: stored.Hostname,
-		Bytes: stored.Summary.Size, Images: map[string]string{}, Volumes: map[string]string{},
+		Bytes: stored.Summary.Size, Added: stored.Summary.Added,
+		Images: map[string]string{}, Volumes: map[string]string{},
 	}
 	scalars, tables := taggedFields(&s)
 	for _, tag := range stored.Tags {

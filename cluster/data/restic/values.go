@@ -25,7 +25,7 @@ func (r *Repository) BackupValues(ctx context.Context, s *api.Snapshot, values [
 
 // ValueSnapshots lists the snapshots of a stack's generated values, oldest first.
 func (r *Repository) ValueSnapshots(ctx context.Context, stack string) ([]api.Snapshot, error) {
-	return r.listMarked(ctx, valuesTag, "--tag="+valuesTag+","+encodeTag("stack", stack))
+	return r.listTagged(ctx, valuesTag, encodeTag("stack", stack))
 }
 
 // BelongsTo reports whether a snapshot of generated values was taken for the snapshot s.

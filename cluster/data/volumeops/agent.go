@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"os"
 	"path/filepath"
 	"slices"
 	"sync/atomic"
@@ -15,6 +16,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/data/restic"
 	"github.com/gitopsd/gitopsd/cluster/disk/volume"
+	"github.com/gitopsd/gitopsd/reconcile/backup/workflow"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -25,8 +27,10 @@ import (
 
 const (
 	progressInterval = 2 * time.Second
-	reportRetry      = 250 * time.Millisecond
-	revertRetry      = 10 * time.Second
+	// A live upload may take days, so after its first minute it reports less often.
+	longProgressInterval = 15 * time.Second
+	reportRetry          = 250 * time.Millisecond
+	revertRetry          = 10 * time.Second
 )
 
 // job is this node's work in one phase of an operation.
@@ -71,9 +75,10 @@ func (j *job) Run(ctx context.Context) {
 	if !j.report(ctx, volumes.OperationReport{}) {
 		return
 	}
-	err := errors.New("the agent restarted")
+	err := errors.New(workflow.AgentRestarted)
 	isState := j.op.Parts[0].Replica == volumes.ClusterState // it stops no service
-	isRepeatable := j.op.IsDecided() || j.op.Phase == volumes.Reverting || isState || j.resumesPatch()
+	isResumed := j.op.IsUploadingLive() || j.op.Undoes != "" || j.resumesPatch()
+	isRepeatable := j.op.IsDecided() || j.op.Phase == volumes.Reverting || isState || isResumed
 	if isRepeatable || !j.interrupted {
 		err = j.performWithProgress(ctx)
 	}
@@ -158,6 +163,9 @@ func (j *job) performWithProgress(ctx context.Context) error {
 	}()
 	ticker := time.NewTicker(progressInterval)
 	defer ticker.Stop()
+	if j.op.IsUploadingLive() {
+		defer time.AfterFunc(time.Minute, func() { ticker.Reset(longProgressInterval) }).Stop()
+	}
 	for reported := (volumes.OperationReport{}); ; {
 		select {
 		case err := <-result:
@@ -185,17 +193,18 @@ func (j *job) perform(ctx context.Context) (err error) {
 	if err := cmp.Or(j.checkDisks(), j.checkNeeds(ctx)); err != nil {
 		return err
 	}
-	if j.op.Phase == volumes.Swapping { // a refusal must come before the first change
-		for i, part := range j.ownParts() {
-			save := func(p *place) error {
-				if err := j.saveChanges(ctx, p); err != nil {
-					return err
-				}
-				return j.listHostFiles(i, part, p)
-			}
-			if err := j.eachPlace(part, save); err != nil {
+	for _, part := range j.ownParts() {
+		if isServed(part) {
+			release, err := j.mountServed(ctx, part)
+			if err != nil {
 				return err
 			}
+			defer release() //nolint:gocritic // all parts are used until the end
+		}
+	}
+	if j.op.Phase == volumes.Swapping {
+		if err := j.prepareSwaps(ctx); err != nil {
+			return err
 		}
 	}
 	for i, part := range j.ownParts() {
@@ -207,6 +216,31 @@ func (j *job) perform(ctx context.Context) (err error) {
 		}
 	}
 	return err
+}
+
+// prepareSwaps saves what a restore will replace in all parts, because a refusal must come before the first change.
+func (j *job) prepareSwaps(ctx context.Context) error {
+	if err := j.stageUndo(ctx); err != nil {
+		return err
+	}
+	for i, part := range j.ownParts() {
+		if staged, isStaged := j.snapshots[i]; isStaged {
+			part.Snapshot = staged
+		}
+		err := j.eachPlace(part, func(p *place) error {
+			if part.InPlace {
+				return j.saveWhole(ctx, p)
+			}
+			if err := j.saveChanges(ctx, p); err != nil {
+				return err
+			}
+			return j.listHostFiles(i, part, p)
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // ownParts yields the parts in which this node has a share, with their indexes.
@@ -225,10 +259,13 @@ func (j *job) performPart(ctx context.Context, index int, part volumes.Part) (er
 	case phase == volumes.Discarding:
 		return j.eachPlace(part, j.discardOldData)
 	case phase == volumes.Cleaning:
-		return j.clean(ctx, part)
+		return j.clean(ctx, index, part)
 	case phase == volumes.Swapping:
 		if err := j.swapValues(ctx, index, part); err != nil {
 			return err
+		}
+		if part.InPlace {
+			return nil
 		}
 		return j.eachPlace(part, func(p *place) error { return j.swap(ctx, p) })
 	case phase == volumes.Reverting:
@@ -248,6 +285,7 @@ func (j *job) performPart(ctx context.Context, index int, part volumes.Part) (er
 		j.snapshots[index], err = j.extract(ctx, part)
 	case kind == volumes.Verify:
 		return j.readSnapshot(ctx, index, part)
+	case j.op.Undoes != "": // see [job.stageUndo]
 	case part.Copy != "":
 		j.snapshots[index], err = j.stageCopy(ctx, part)
 	case kind == volumes.Restore:
@@ -262,11 +300,11 @@ func (j *job) performPart(ctx context.Context, index int, part volumes.Part) (er
 	return err
 }
 
-func (j *job) clean(ctx context.Context, part volumes.Part) error {
+func (j *job) clean(ctx context.Context, index int, part volumes.Part) error {
 	switch kind := j.op.Kind; {
 	case kind == volumes.Backup:
 		dropErr := j.dropHeadStart(part)
-		expireErr := j.expire(ctx, part)
+		expireErr := j.expire(ctx, index, part)
 		return errors.Join(dropErr, expireErr)
 	case kind == volumes.Move:
 		finishErr := j.eachPlace(part, func(p *place) error { return j.finishMove(ctx, p) })
@@ -275,7 +313,7 @@ func (j *job) clean(ctx context.Context, part volumes.Part) error {
 	case kind == volumes.Restore:
 		finishErr := j.finishRestore(ctx, part)
 		listErr := j.listOldData(ctx, part)
-		return errors.Join(finishErr, listErr)
+		return errors.Join(finishErr, listErr, os.RemoveAll(j.proofMarker()))
 	case j.op.Rehearse:
 		return j.removeRehearsal(ctx, part)
 	case j.op.Extract != "":
@@ -295,12 +333,12 @@ func (j *job) firstPlace(part volumes.Part) (*place, error) {
 	return locate(j.cfg.DataRoot, part.DataRoot, j.op.ID, part.Outermost()[0])
 }
 
-// eachPlace calls f for the directories of a part, unless a dump is loaded into them in place.
+// eachPlace calls f for the directories of a part. Of those into which a dump is loaded, it takes the ones to copy.
 func (j *job) eachPlace(part volumes.Part, f func(*place) error) error {
-	if part.InPlace {
-		return nil
-	}
 	for _, vol := range part.Outermost() {
+		if part.InPlace && part.HostPaths[vol.Name] == "" {
+			continue
+		}
 		p, err := j.locateIn(&j.op, part, vol)
 		if err == nil && p.view != "" {
 			err = withPlaces([]*place{p}, func() error { return f(p) })

@@ -33,7 +33,6 @@ const (
 )
 
 const (
-	expireTimeout = 6 * time.Hour
 	// The runtime may drop output that is still in its pipes this long after a command has exited.
 	outputGrace  = 2 * time.Second
 	pipeCapacity = 1 << 20
@@ -84,11 +83,11 @@ func (j *job) checkDisks() error {
 func (j *job) backUp(ctx context.Context, index int, part volumes.Part) (taken volumes.PartSnapshot, err error) {
 	stopped, early := part.Policy.Consistency == manifest.ConsistencyStopped, j.op.Phase == volumes.Preparing
 	isUploading := j.op.Phase == volumes.Uploading
-	if early && !stopped || isUploading && !part.Snapshot.IsPending {
+	if early && !stopped && !part.IsSeparate() || isUploading && !part.Snapshot.IsPending {
 		return part.Snapshot, nil
 	}
 	s := j.describe(part)
-	places, err := j.addPaths(&s, part)
+	places, err := j.addPaths(&s, j.withoutRepositories(part))
 	if err != nil || (len(s.Volumes) == 0 && part.Replica != volumes.ClusterState) {
 		return taken, err
 	}
@@ -100,6 +99,9 @@ func (j *job) backUp(ctx context.Context, index int, part volumes.Part) (taken v
 		if err := j.saveValues(ctx, repo, &s, index); err != nil {
 			return taken, err
 		}
+	}
+	if early && part.IsSeparate() {
+		return j.uploadSeparately(ctx, repo, &s, part, places)
 	}
 	if early {
 		return taken, j.prepareStop(ctx, repo, &s, part, places)
@@ -114,7 +116,7 @@ func (j *job) prepareStop(
 	if j.hasShortStop(part) {
 		err = j.prepareShortStop(ctx, repo, s, part, places)
 	} else {
-		err = j.backUpFiles(ctx, repo, s, places, restic.Input{})
+		err = j.uploadAhead(ctx, repo, s, part, places)
 	}
 	if errors.Is(err, restic.ErrIncomplete) {
 		return nil
@@ -132,12 +134,15 @@ func (j *job) takeSnapshot(
 		repo.LockWait, repo.StallLimit = stoppedLockWait, stoppedStallLimit
 	}
 	began := time.Now().Add(-clockTick)
-	found := measure(ctx, s, places)
+	found := j.measureOnce(ctx, s, part, places)
 	isPending := false
 	dump := s.Consistency == manifest.ConsistencyDump
 	switch {
 	case part.Replica == volumes.ClusterState:
 		err = j.backUpStream(ctx, repo, s, stateFile, func(ctx context.Context, w *spool) error {
+			if err := j.storeStateKey(ctx, repo, s); err != nil {
+				return err
+			}
 			return j.writeState(ctx, repo, w)
 		})
 	case dump:
@@ -154,16 +159,24 @@ func (j *job) takeSnapshot(
 		isPending, err = j.saveDuringStop(ctx, repo, s, part, places)
 	default:
 		s.Suspect = j.checkFiles(part, found)
-		err = j.backUpFiles(ctx, repo, s, places, restic.Input{Reread: s.Consistency == manifest.ConsistencyStopped})
+		err = j.backUpChanges(ctx, repo, s, part, places)
 	}
 	if len(part.Unstopped) > 0 && !isUploading {
 		s.Suspect = cmp.Or(s.Suspect, checkDatabasesAtRest(ctx, places, began, part.Unstopped))
 	}
-	if errors.Is(err, restic.ErrIncomplete) && s.ID != "" { // it must not pass for a good one
-		forgetErr := repo.Forget(ctx, []string{s.ID}, false)
-		err = errors.Join(err, forgetErr)
+	taken = volumes.PartSnapshot{ID: s.ID, Time: s.Time, Bytes: s.Bytes, Dump: dump, Suspect: s.Suspect, IsPending: isPending}
+	taken.NeedsStop = part.Snapshot.NeedsStop
+	return taken, forgetIfIncomplete(ctx, repo, s, err)
+}
+
+// forgetIfIncomplete deletes a snapshot that lacks files, because it must not pass for a good one. It returns the error
+// of its backup.
+func forgetIfIncomplete(ctx context.Context, repo *restic.Repository, s *api.Snapshot, err error) error {
+	if !errors.Is(err, restic.ErrIncomplete) || s.ID == "" {
+		return err
 	}
-	return volumes.PartSnapshot{ID: s.ID, Time: s.Time, Bytes: s.Bytes, Dump: dump, Suspect: s.Suspect, IsPending: isPending}, err
+	forgetErr := repo.Forget(ctx, []string{s.ID}, false)
+	return errors.Join(err, forgetErr)
 }
 
 // checkFiles returns why a snapshot of a part's files may not restore its data, or "".
@@ -281,11 +294,12 @@ func (j *job) backUpStream(
 }
 
 func (j *job) writeState(ctx context.Context, repo *restic.Repository, w io.Writer) error {
-	if repo.StateRecipient == "" {
+	recipient := workflow.RecipientOf(j.View(), repo.Name)
+	if recipient == "" {
 		return fmt.Errorf("repository %s has no key for the cluster state; add it again with --state-to", repo.Name)
 	}
 	b, err := j.cfg.Cluster.Backup(ctx,
-		api.BackupRequest{ID: "state-" + j.op.ID, To: repo.StateRecipient, Actor: j.op.Actor})
+		api.BackupRequest{ID: "state-" + j.op.ID, To: recipient, Actor: j.op.Actor})
 	if err != nil {
 		return err
 	}
@@ -346,45 +360,3 @@ func (t *tail) String() string {
 	defer t.mu.Unlock()
 	return string(bytes.TrimSpace(t.data))
 }
-
-// expire deletes temporary and expired snapshots, but only after a successful backup. One that seems to lack the
-// data must not displace good ones.
-func (j *job) expire(ctx context.Context, part volumes.Part) error {
-	policy, succeeded := part.Policy, j.op.Error == "" && part.Snapshot.ID != ""
-	hasRules := policy.KeepLast > 0 || policy.KeepWithin > 0
-	preuploaded := policy.Consistency == manifest.ConsistencyStopped && !j.op.Cold
-	lacksData := part.Snapshot.Suspect != "" && (part.Snapshot.Dump || part.Snapshot.Bytes == 0 || part.FormerPath != "")
-	if !succeeded || (lacksData || !hasRules) && !preuploaded {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, expireTimeout)
-	defer cancel()
-	repo, err := j.openRepository(ctx, policy.Repository)
-	if err != nil {
-		return err
-	}
-	all, err := repo.AllSnapshots(ctx)
-	if err != nil {
-		return err
-	}
-	v, latest := j.View(), j.describe(part)
-	series := workflow.JoinSeries(v, j.op.Stack, part, all)
-	needed := workflow.NeededSnapshots(v)
-	expired := slices.DeleteFunc(workflow.Expired(series, latest, policy), func(id string) bool {
-		return lacksData || slices.ContainsFunc(needed, func(prefix string) bool { return strings.HasPrefix(id, prefix) })
-	})
-	var unusable []string
-	for _, s := range series {
-		if workflow.IsSameReplica(s, latest) && isPreupload(s) {
-			unusable = append(unusable, s.ID)
-		}
-	}
-	values, err := j.expiredValues(ctx, repo, all, expired)
-	if err != nil {
-		return err
-	}
-	expired = append(expired, values...)
-	return repo.Forget(ctx, append(unusable, expired...), len(expired) > 0)
-}
-
-func isPreupload(s api.Snapshot) bool { return s.Trigger == workflow.Preupload }

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"maps"
 	"path/filepath"
 	"slices"
@@ -16,35 +15,33 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
-	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/cluster/control/peer"
 	"github.com/gitopsd/gitopsd/cluster/data/checkpointindex"
 	"github.com/gitopsd/gitopsd/cluster/disk/filetree"
-	"github.com/gitopsd/gitopsd/cluster/disk/volume"
-	"github.com/gitopsd/gitopsd/reconcile/backup/workflow"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/operate/checkpoint"
-	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/reconcile/volumes/coverage"
 	"github.com/gitopsd/gitopsd/reconcile/volumes/migration"
-	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // This file takes checkpoints. It copies ahead while the old task runs, and adds the last changes before the new one
 // starts. A checkpoint that fails is recorded as skipped, and the update goes on.
 
 const (
-	maxCheckpointBytes = 4 << 30
-	maxCheckpointFiles = 200_000
-
-	aheadTimeout   = 2 * time.Minute
+	// copyStallLimit is how long a copy may make no progress.
+	copyStallLimit = 2 * time.Minute
+	// remoteAheadTimeout limits the wait for another node, whose progress is unknown.
+	remoteAheadTimeout = time.Hour
+	// finalTimeout limits the last pass, for each [checkpoint.WholeCopyBytes].
 	finalTimeout   = 30 * time.Second
-	surveyTimeout  = 10 * time.Second
 	publishTimeout = 2 * time.Second
 	maxPause       = 900 * time.Millisecond
-	pauseAttempts  = 3
+	// maxUnnoticedPause replaces it while a database has no client.
+	maxUnnoticedPause = 20 * time.Second
+	pauseAttempts     = 3
+	aheadPasses       = 3
 	// settleTime is the length of a pass after which another one leaves less to do in the downtime.
 	settleTime = 2 * time.Second
 )
@@ -54,7 +51,9 @@ type keeper struct {
 	*service
 	store *copyIndex
 
-	stacks    sync.Map // a *sync.Mutex by stack, for its drafts and the entries of its checkpoints
+	stacks    sync.Map // a *sync.RWMutex by stack, for the entries of its copies; see [keeper.lockCopies]
+	copying   sync.Map // a *sync.Mutex by the key of a volume, for its drafts
+	clocks    sync.Map // *copyClock by task
 	drafts    sync.Map // *draft by the name of its copy
 	requests  sync.Map // api.CheckpointRequest by task, from its creation; the task is empty if none is due
 	watches   sync.Map // *watch by task
@@ -87,12 +86,37 @@ type draft struct {
 	// isUnlogged is [state.Copy.HasUnloggedTables] in any log format.
 	isUnlogged bool
 	hasBegun   bool
-	deaths     int // of earlier agents, while they were copying it
+	// selection is set if only some files are copied.
+	selection *selection
+	clock     *copyClock // of the task that is copying it
+	deaths    int        // of earlier agents, while they were copying it
 }
 
-func (k *keeper) lockOf(stack string) *sync.Mutex {
-	lock, _ := k.stacks.LoadOrStore(stack, &sync.Mutex{})
-	return lock.(*sync.Mutex)
+func (k *keeper) lockOf(stack string) *sync.RWMutex {
+	lock, _ := k.stacks.LoadOrStore(stack, &sync.RWMutex{})
+	return lock.(*sync.RWMutex)
+}
+
+// lockCopies allows new copies of some volumes of a stack. A large one takes minutes, so those of others go on.
+func (k *keeper) lockCopies(stack string, vols ...state.Volume) (unlock func()) {
+	keys := map[string]bool{}
+	for _, vol := range vols {
+		keys[volumes.Key(vol)] = true
+	}
+	var locks []sync.Locker
+	for _, key := range state.Keys(keys) {
+		lock, _ := k.copying.LoadOrStore(key, &sync.Mutex{})
+		locks = append(locks, lock.(*sync.Mutex))
+	}
+	locks = append(locks, k.lockOf(stack).RLocker())
+	for _, lock := range locks {
+		lock.Lock()
+	}
+	return func() {
+		for _, lock := range locks {
+			lock.Unlock()
+		}
+	}
 }
 
 // Prepare implements [taskrun.DataKeeper].
@@ -103,7 +127,7 @@ func (k *keeper) Prepare(ctx context.Context, task state.Task, digests map[strin
 	request := k.requestFor(task, digests)
 	request.IsFinal = false
 	k.requests.Store(task.ID, request) // its predecessor may be gone by the start
-	k.askNodes(ctx, request, min(aheadTimeout, k.View().ServiceSpec(task.Spec).Update.Deadline.Std()/2))
+	k.askNodes(ctx, request, remoteAheadTimeout)
 }
 
 func (k *keeper) requestFor(task state.Task, digests map[string]string) api.CheckpointRequest {
@@ -120,7 +144,7 @@ func (k *keeper) requestFor(task state.Task, digests map[string]string) api.Chec
 func (k *keeper) BeforeStart(ctx context.Context, task state.Task, digests map[string]string, pid func(string) int) {
 	request := k.requestFor(task, digests)
 	request.IsFinal = true
-	k.askNodes(ctx, request, min(finalTimeout, k.View().ServiceSpec(task.Spec).Update.Deadline.Std()/2))
+	k.askNodes(ctx, request, finalLimit(k.View(), task.ID, 0))
 	if k.watchOf(task.ID) == nil { // its databases have no checkpoint on this node
 		k.beginWatch(task.ID, nil, nil, nil, &hostWatch{})
 	}
@@ -128,21 +152,39 @@ func (k *keeper) BeforeStart(ctx context.Context, task state.Task, digests map[s
 	k.returnFiles(ctx, task, pid)
 }
 
-// askNodes has each node with data of a task do its share.
+// finalLimit returns how long the last pass over some bytes may add to the downtime of a task.
+func finalLimit(v *state.View, task string, bytes int64) time.Duration {
+	e, _ := v.Tasks.Get(task)
+	limit := min(finalTimeout, cmp.Or(v.ServiceSpec(e.Value.Spec).Update.Deadline.Std()/2, finalTimeout))
+	return limit * time.Duration(1+bytes/checkpoint.WholeCopyBytes)
+}
+
+// askNodes has each node with data of a task do its share. It waits for another node up to a limit.
 func (k *keeper) askNodes(ctx context.Context, request api.CheckpointRequest, limit time.Duration) {
 	if request.Task == "" {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, limit)
-	defer cancel()
 	v := k.View()
 	request.Index = v.Index
 	nodes := map[string]bool{}
 	for _, target := range checkpoint.Targets(v, request) {
 		nodes[target.Volume.Node] = true
 	}
-	local := func() (struct{}, error) { return struct{}{}, k.checkpoint(ctx, request) }
-	for _, answer := range peer.Ask(ctx, k.Peers, v, state.Keys(nodes), api.NodeCheckpoint, request, local) {
+	clock := k.clockOf(request.Task)
+	defer clock.start()()
+	ask := func(node string) (struct{}, error) {
+		if node == k.ID {
+			return struct{}{}, k.checkpoint(ctx, request)
+		}
+		if !volumes.IsReachable(v, node) {
+			return struct{}{}, peer.ErrAbsent
+		}
+		limited, cancel := context.WithTimeout(ctx, limit)
+		defer cancel()
+		clock.advanceTo(time.Now().Add(limit))
+		return peer.Call(limited, k.Peers.Node(node).Long(), api.NodeCheckpoint.Call, request, nil)
+	}
+	for _, answer := range peer.Each(v, state.Keys(nodes), ask) {
 		if answer.Err != nil {
 			k.Logger.Warn("failed to take a checkpoint", "task", request.Task, "on", answer.Name, "err", answer.Err)
 		}
@@ -150,24 +192,28 @@ func (k *keeper) askNodes(ctx context.Context, request api.CheckpointRequest, li
 }
 
 func (k *keeper) serveCheckpoint(ctx context.Context, _ api.Reader, request api.CheckpointRequest) (struct{}, error) {
-	ctx, cancel := context.WithTimeout(ctx, aheadTimeout)
+	ctx, cancel := context.WithTimeout(ctx, remoteAheadTimeout)
 	defer cancel()
 	control.Await(ctx, k.State, request.Index)
 	task, isKnown := k.View().Tasks.Get(request.Task)
 	if !isKnown || task.Value.Node != api.CallerOf(ctx).Node || !task.Value.Done.IsZero() {
 		return struct{}{}, api.Conflictf("the caller has no such new task")
 	}
+	defer k.clocks.Delete(request.Task)
 	return struct{}{}, k.checkpoint(ctx, request)
 }
 
 // checkpoint copies this node's share of a task's data. A volume gets one checkpoint for each deployment.
 func (k *keeper) checkpoint(ctx context.Context, request api.CheckpointRequest) error {
 	stack, _, _ := strings.Cut(request.Task, "/")
-	k.lockOf(stack).Lock()
-	defer k.lockOf(stack).Unlock()
 	var drafts []*draft
 	isFirst := !request.IsInterim
 	targets := checkpoint.Targets(k.View(), request)
+	var vols []state.Volume
+	for _, target := range targets {
+		vols = append(vols, target.Volume)
+	}
+	defer k.lockCopies(stack, vols...)()
 	k.dropSuperseded(stack, targets)
 	for _, target := range targets {
 		e, err := k.store.Load(target.ID, target.Volume)
@@ -180,9 +226,7 @@ func (k *keeper) checkpoint(ctx context.Context, request api.CheckpointRequest) 
 		}
 	}
 	endAttempt := k.beginAttempt(ctx, drafts) // not deferred, because a panic is a death
-	for _, d := range drafts {
-		k.copyFirst(ctx, d)
-	}
+	k.copyFirst(ctx, request.Task, drafts)
 	if !request.IsFinal || len(drafts) == 0 {
 		endAttempt()
 		if slices.ContainsFunc(drafts, func(d *draft) bool { return d.Skipped == "" && (d.IsIndirect || d.IsShared) }) {
@@ -191,6 +235,8 @@ func (k *keeper) checkpoint(ctx context.Context, request api.CheckpointRequest) 
 		return nil
 	}
 
+	ctx, cancel := context.WithTimeout(ctx, finalLimit(k.View(), request.Task, bytesOf(drafts)))
+	defer cancel()
 	stopped, running := k.splitByWriters(drafts)
 	var unit []*database
 	var host *hostWatch
@@ -248,6 +294,7 @@ func (k *keeper) draftOf(target checkpoint.Target, earlier checkpointindex.Entry
 	d := stored.(*draft)
 	if exists { // another task may have begun it
 		target.Path, target.Skipped, target.LeftOut, target.Bytes = d.Path, d.Skipped, d.LeftOut, d.Bytes
+		target.HasList = d.HasList
 		d.Target = target
 		return d
 	}
@@ -259,22 +306,42 @@ func (k *keeper) draftOf(target checkpoint.Target, earlier checkpointindex.Entry
 	return d
 }
 
-// copyFirst locates a new draft, and copies it ahead.
-func (k *keeper) copyFirst(ctx context.Context, d *draft) {
-	if d.hasBegun {
-		return
-	}
-	d.hasBegun = true
-	d.Part.Copy = d.ID
-	var err error
-	if d.place, err = k.locateIn(&volumes.Operation{ID: d.ID, Stack: d.Stack}, d.Part, d.Volume); err == nil {
-		err = k.begin(ctx, d)
-	}
-	d.fail(err)
+// copyFirst locates the new ones of a task's drafts, and copies them ahead. It lists their other files last.
+func (k *keeper) copyFirst(ctx context.Context, task string, drafts []*draft) {
+	clock := k.clockOf(task)
+	var fresh []*draft
 	began := time.Now()
-	if d.copyAhead(ctx); time.Since(began) > settleTime {
+	for _, d := range drafts {
+		if d.clock = clock; d.hasBegun {
+			continue
+		}
+		d.hasBegun = true
+		d.Part.Copy = d.ID
+		var err error
+		if d.place, err = k.locateIn(&volumes.Operation{ID: d.ID, Stack: d.Stack}, d.Part, d.Volume); err == nil {
+			err = k.begin(ctx, d)
+		}
+		d.fail(err)
+		fresh = append(fresh, d)
+		clock.showProgress(ctx, bytesOf(fresh))
 		d.copyAhead(ctx)
 	}
+	for _, d := range fresh {
+		d.fail(d.list(ctx))
+	}
+	for pass := 1; pass < aheadPasses && time.Since(began) > settleTime; pass++ {
+		began = time.Now()
+		for _, d := range fresh {
+			d.copyAhead(ctx)
+		}
+	}
+}
+
+func bytesOf(drafts []*draft) (bytes int64) {
+	for _, d := range drafts {
+		bytes += d.Bytes
+	}
+	return bytes
 }
 
 // dropSuperseded deletes the checkpoints that a new one supersedes, so that it can use their space.
@@ -307,8 +374,15 @@ func (k *keeper) begin(ctx context.Context, d *draft) error {
 		return err
 	}
 	d.Path = ""
-	if d.Bytes, d.Skipped = findObstacle(ctx, d.place, k.cfg.DataRoot); d.Skipped != "" {
+	if d.Skipped = findObstacle(d.place, k.cfg.DataRoot); d.Skipped != "" {
 		return nil
+	}
+	mayList := k.View().Format >= state.LargeDataFormat && !checkpoint.BelongsToDatabase(k.View(), d.Volume)
+	if d.Bytes, d.selection = selectFiles(ctx, d.place, mayList, d.clock.advance); !d.place.hasRoomFor(d.Bytes) {
+		return syscall.ENOSPC
+	}
+	if d.HasList = d.selection != nil; d.HasList {
+		d.mirror.Restrict(d.selection.Copied)
 	}
 	err := withPlaces([]*place{d.place}, func() error { return d.place.useWork(checkpointRoom*d.Bytes, d.place.homes...) })
 	if err != nil {
@@ -320,39 +394,6 @@ func (k *keeper) begin(ctx context.Context, d *draft) error {
 	d.hadSocket = mayHaveSocket(ctx, d.place)
 	d.mirror.Skip = d.place.skips
 	return k.store.Put(d.partialEntry(d.deaths + 1))
-}
-
-// checkpointRoom is how many times its size a checkpoint needs. A migration or a restore may need as much again.
-const checkpointRoom = 2
-
-// findObstacle measures a place, and returns why it gets no checkpoint, or "".
-func findObstacle(ctx context.Context, p *place, dataRoot string) (bytes int64, why string) {
-	if manifest.IsWithin(dataRoot, p.outside(p.path)) {
-		return 0, state.SkippedSystemPath
-	}
-	if p.view == "" && volume.CheckUnmounted(p.path) != nil {
-		return 0, "has another file system mounted in it"
-	}
-	files := 0
-	_ = p.walk(ctx, func(f walkedFile) error { // the copy reports what cannot be read
-		files++
-		if bytes += f.stat().Blocks * 512; bytes > maxCheckpointBytes || files > maxCheckpointFiles {
-			return fs.SkipAll
-		}
-		return nil
-	})
-	hasRoom := func(home string) bool {
-		return checkSpace(nearestExisting(p.outside(home)), checkpointRoom*bytes) == nil
-	}
-	switch {
-	case bytes > maxCheckpointBytes:
-		return 0, fmt.Sprintf("is larger than %d GiB", maxCheckpointBytes>>30)
-	case files > maxCheckpointFiles:
-		return 0, fmt.Sprintf("has more than %d files", maxCheckpointFiles)
-	case !slices.ContainsFunc(p.homes, hasRoom):
-		return 0, skippedForSpace
-	}
-	return bytes, ""
 }
 
 const skippedForSpace = "is too large for the free disk space"
@@ -373,6 +414,7 @@ func (d *draft) fail(err error) {
 		d.Path = ""
 	}
 	d.Bytes = 0
+	d.HasList = false
 	d.IsExclusive = false
 }
 
@@ -384,7 +426,10 @@ func (d *draft) pass(ctx context.Context, pass filetree.Pass) error {
 	if d.Skipped != "" {
 		return nil
 	}
-	return withReserve(ctx, filepath.Dir(d.Path), func(ctx context.Context) error {
+	d.clock.advance()
+	d.mirror.Progress = d.clock.add
+	check := func() error { return cmp.Or(d.clock.checkAdvancing(), checkSpace(filepath.Dir(d.Path), 0)) }
+	return withCheck(ctx, check, func(ctx context.Context) error {
 		return withPlaces([]*place{d.place}, func() error { return d.mirror.Update(ctx, d.place.path, d.data, pass) })
 	})
 }
@@ -452,7 +497,7 @@ func (k *keeper) finishPaused(ctx context.Context, drafts []*draft) {
 	}
 	for attempt := 1; len(drafts) > 0; attempt++ {
 		k.Worker.PreparePause(ctx)
-		_, err := k.Worker.WhilePaused(ctx, isWriter, maxPause, passAll)
+		_, err := k.Worker.WhilePaused(ctx, isWriter, k.pauseLimit(drafts), passAll)
 		if err == nil {
 			return
 		}
@@ -466,81 +511,18 @@ func (k *keeper) finishPaused(ctx context.Context, drafts []*draft) {
 	}
 }
 
-// UndoNotes returns the lines of a plan that say whether its new images can be undone with their data.
-func UndoNotes(ctx context.Context, host feature.Host, b *manifest.Bundle, steps []plan.Step) []string {
-	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
-	defer cancel()
-	v := host.View()
-	return workflow.UndoNotes(v, b, steps, func(vols []state.Volume) map[string]string {
-		var selection api.VolumeSelection
-		nodes, obstacles := map[string]bool{}, map[string]string{}
-		for _, vol := range vols {
-			nodes[vol.Node] = true
-			obstacles[volumes.Key(vol)] = "could not be measured"
-			selection.Volumes = append(selection.Volumes, volumes.Key(vol))
+// pauseLimit allows a long pause of databases to which no client is connected. One changed file may have gigabytes.
+func (k *keeper) pauseLimit(drafts []*draft) time.Duration {
+	v, nets := k.View(), k.Worker.TaskNetwork()
+	for _, d := range drafts {
+		if !d.IsIndirect || nets == nil {
+			return maxPause
 		}
-		local := func() (map[string]string, error) { return findObstacles(ctx, host, selection), nil }
-		// Without its caller, a plan that another node has forwarded may query further nodes.
-		asking, stop := context.WithTimeout(context.Background(), surveyTimeout)
-		defer stop()
-		for _, answer := range peer.Ask(asking, host.Peers, v, state.Keys(nodes), api.NodeCheckpointObstacles, selection, local) { //nolint:contextcheck // see above
-			maps.Copy(obstacles, answer.Value)
-		}
-		return obstacles
-	})
-}
-
-func (s *service) serveObstacles(ctx context.Context, _ api.Reader, in api.VolumeSelection) (map[string]string, error) {
-	return findObstacles(ctx, s.Host, in), nil
-}
-
-// findObstacles returns the results of [findObstacle] for this node's volumes, by key.
-func findObstacles(ctx context.Context, host feature.Host, selection api.VolumeSelection) map[string]string {
-	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
-	defer cancel()
-	v := host.View()
-	node, _ := v.Nodes.Get(host.ID)
-	root := node.Value.DataRoot
-	obstacles := map[string]string{}
-	for key, e := range v.Volumes.Below(host.ID + "/") {
-		if !slices.Contains(selection.Volumes, key) {
-			continue
-		}
-		p, err := locateForSurvey(v, root, e.Value)
-		if err != nil {
-			continue
-		}
-		_, why := findObstacle(ctx, p, root)
-		var ofOwnData, ofDatabase string
-		if why == "" {
-			ofOwnData, ofDatabase = forecastRefusals(ctx, v, root, p)
-		}
-		if ctx.Err() == nil {
-			obstacles[key] = why
-			obstacles[workflow.ObstacleOfOwnData+key] = ofOwnData
-			obstacles[workflow.ObstacleOfDatabase+key] = ofDatabase
+		for _, db := range coverage.TasksOf(v, d.Writers) {
+			if hasClient, err := nets.HasClients(db.ID); hasClient || err != nil {
+				return maxPause
+			}
 		}
 	}
-	return obstacles
-}
-
-func locateForSurvey(v *state.View, root string, vol state.Volume) (*place, error) {
-	part := checkpoint.CopyPart(v, &state.Copy{Stack: vol.Stack, Volume: vol})
-	mounted := func() []string { return coverage.MountedPaths(v, vol.Node) }
-	if part.HostPaths[vol.Name] == "" {
-		p, err := locate(root, part.DataRoot, "", vol)
-		if err == nil {
-			p.avoidTrees(root, mounted)
-		}
-		return p, err
-	}
-	real, err := filepath.EvalSymlinks(part.HostPaths[vol.Name])
-	if err != nil {
-		return nil, err
-	}
-	p, err := locateHostPath(root, "", vol, real, mounted)
-	if err == nil {
-		p.leftOut = slices.Concat(part.LeftOut[vol.Name], p.mounts)
-	}
-	return p, err
+	return maxUnnoticedPause
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -16,25 +17,30 @@ import (
 )
 
 // FetchClusterState writes a repository's newest backup of the cluster state, which is still encrypted. A non-empty
-// id selects a snapshot by a prefix of its ID. It needs no running node.
-func FetchClusterState(ctx context.Context, spec api.RepositorySpec, id string, w io.Writer) error {
+// id selects a snapshot by a prefix of its ID. It needs no running node. It returns the state key if the repository keeps
+// it, or else nil.
+func FetchClusterState(ctx context.Context, spec api.RepositorySpec, id string, w io.Writer) (key []byte, err error) {
 	if err := errors.Join(spec.Check(), restic.CheckVersion(ctx)); err != nil {
-		return err
+		return nil, err
 	}
 	cache, err := os.MkdirTemp("", "gitopsd-restic-")
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer os.RemoveAll(cache)
 	repo := restic.Repository{RepositorySpec: spec, CacheDir: cache, LockWait: lockWait}
 	all, err := repo.AllSnapshots(ctx)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	if id, err = selectClusterState(all, id); err != nil {
-		return err
+		return nil, err
 	}
-	return repo.Dump(ctx, id, "/"+stateFile, w)
+	at := slices.IndexFunc(all, func(s api.Snapshot) bool { return s.ID == id })
+	if key, err = repo.StateKeyOf(ctx, all[at].Cluster); err != nil {
+		return nil, err
+	}
+	return key, repo.Dump(ctx, id, "/"+stateFile, w)
 }
 
 // selectClusterState returns the ID of the last matching snapshot. It does not choose between clusters.

@@ -13,6 +13,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control/feature"
 	"github.com/gitopsd/gitopsd/cluster/data/checkpointindex"
 	"github.com/gitopsd/gitopsd/cluster/disk/filetree"
+	"github.com/gitopsd/gitopsd/cluster/disk/treepatch"
 	"github.com/gitopsd/gitopsd/cluster/disk/volume"
 	"github.com/gitopsd/gitopsd/reconcile/backup/workflow"
 	"github.com/gitopsd/gitopsd/reconcile/operate/checkpoint"
@@ -107,20 +108,26 @@ func (j *job) stageCopy(ctx context.Context, part volumes.Part) (volumes.PartSna
 			return fmt.Errorf("copy %s no longer exists", part.Copy)
 		}
 		staged.ReplacesNothing = !exists(p.path)
-		if p.staysInPlace(e.LeftOut) {
+		var scope *treepatch.Scope
+		if e.HasList {
+			if scope, err = j.scopeOf(ctx, p, e); err != nil {
+				return err
+			}
+		}
+		if p.staysInPlace(e.LeftOut) || e.HasList {
 			// The replaced data shares its unchanged files with the copy if they have one home.
 			isBeside := func(home string) bool { return manifest.IsWithin(e.Path, filepath.Dir(p.outside(home))) }
 			if err := p.prepareIn(0, p.homes[max(0, slices.IndexFunc(p.homes, isBeside)):]...); err != nil {
 				return err
 			}
-			return j.planPatch(ctx, p, e.Path, e.LeftOut)
+			return j.planPatch(ctx, p, e.Path, e.LeftOut, scope)
 		}
 		if err := cmp.Or(p.prepare(), checkSpace(p.work, e.Bytes)); err != nil {
 			return err
 		}
 		err = withReserve(ctx, p.work, func(ctx context.Context) error {
 			return checkpointindex.WithPath(e.Path, func(data string) error {
-				return new(filetree.Mirror).Update(ctx, data, p.file(stagedName), filetree.Pass{})
+				return (&filetree.Mirror{Progress: j.addProgress}).Update(ctx, data, p.file(stagedName), filetree.Pass{})
 			})
 		})
 		if err == nil {
@@ -157,6 +164,7 @@ func (j *job) listOldData(ctx context.Context, part volumes.Part) error {
 		}
 		_ = p.load(gapsName, &c.LeftOut) // only a patch has them
 		c.LeftOut = append(c.LeftOut, p.leftOut...)
+		c.HasList = exists(p.file(scopeName))
 		if j.op.Kind == volumes.Move {
 			c.Kind = state.CopyMoved
 		}
@@ -273,6 +281,7 @@ func (s *service) recoverCopy(ctx context.Context, r feature.Request, ref api.Co
 	}
 	op.ID = api.VolumeOperationID(r.ID)
 	op.Actor = r.Actor
+	op.IsPartial = ref.Partial && s.View().Format >= state.LargeDataFormat
 	return s.enqueue(ctx, r, op.Kind, op.Stack, op.Summary(s.View()),
 		append(records, volumes.CreateOperation(op, s.Now()))...)
 }

@@ -2,10 +2,13 @@ package volumeops
 
 import (
 	"bytes"
+	"context"
 	"os"
 	"path"
 	"slices"
 	"syscall"
+
+	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
 // This file recognizes the databases that a copy under a running program may corrupt.
@@ -37,12 +40,56 @@ const minPageSize = 512
 
 // isDatabaseFile reports whether a regular file belongs to a database.
 func isDatabaseFile(root *os.Root, name string, size int64) bool {
-	isNamed := func(pattern string) bool {
+	hasWholePages := size > 0 && size%minPageSize == 0
+	return marksDatabaseDirectory(name) || hasWholePages && hasDatabaseHeader(root, name)
+}
+
+func marksDatabaseDirectory(name string) bool {
+	return slices.ContainsFunc(databaseNames, func(pattern string) bool {
 		isMatch, _ := path.Match(pattern, path.Base(name))
 		return isMatch
+	})
+}
+
+// pathSet has relative paths, which stand for all that is below them.
+type pathSet map[string]bool
+
+func (s pathSet) covers(name string) bool {
+	for name != "." && !s[name] {
+		name = path.Dir(name)
 	}
-	hasWholePages := size > 0 && size%minPageSize == 0
-	return slices.ContainsFunc(databaseNames, isNamed) || hasWholePages && hasDatabaseHeader(root, name)
+	return s[name]
+}
+
+// roots returns the paths that no other one covers, sorted.
+func (s pathSet) roots() []string {
+	return slices.DeleteFunc(state.Keys(s), func(name string) bool { return name != "." && s.covers(path.Dir(name)) })
+}
+
+// addDatabase adds the database that an entry reveals, if any: its directory, or the file with its journals.
+func (s pathSet) addDatabase(f walkedFile) {
+	switch {
+	case !f.Mode().IsRegular() || len(s) > 0 && s.covers(f.rel) || !isDatabaseFile(f.root, f.name, f.Size()):
+	case f.rel == "." || marksDatabaseDirectory(f.name):
+		s[path.Dir(f.rel)] = true
+	default:
+		s[f.rel] = true
+		for _, suffix := range journalSuffixes {
+			s[f.rel+suffix] = true
+		}
+	}
+}
+
+// eachFile visits the regular files that the set covers in a place. Some of its paths need not exist.
+func (s pathSet) eachFile(ctx context.Context, p *place, visit func(walkedFile)) {
+	for _, root := range s.roots() {
+		_ = p.below(root).walk(ctx, func(f walkedFile) error {
+			if !f.IsDir() {
+				visit(f)
+			}
+			return nil
+		})
+	}
 }
 
 // readFirstPage returns zeros if the file is too short, or cannot be read.

@@ -64,9 +64,13 @@ func (j *job) extract(ctx context.Context, part volumes.Part) (volumes.PartSnaps
 	return result, err
 }
 
-// besideOf returns a new name beside a path of the place, or in the nearest of its parents that still exists.
+// besideOf returns a path of the place if only that is gone. Otherwise it returns a new name beside it, or in the
+// nearest of its parents that still exists.
 func (p *place) besideOf(rel string, taken time.Time) string {
 	original := filepath.Join(p.path, rel)
+	if !exists(original) && exists(filepath.Dir(original)) {
+		return original
+	}
 	stem := fmt.Sprintf("%.200s.restored-%s", filepath.Base(original), taken.UTC().Format("20060102-150405"))
 	name := filepath.Join(nearestExisting(filepath.Dir(original)), stem)
 	for n := 2; !hostpath.IsMissing(name) && n < 100; n++ {

@@ -32,12 +32,15 @@ func (s *service) locateIn(op *volumes.Operation, part volumes.Part, vol state.V
 		host = part.Destinations[vol.Name]
 	}
 	mounted := func() []string { return coverage.MountedPaths(s.View(), s.ID) }
-	if host == "" {
+	switch {
+	case isServed(part):
+		p, err = locateHostPath(s.cfg.DataRoot, op.ID, vol, s.servedPath(vol), mounted)
+	case host == "":
 		p, err = locate(s.cfg.DataRoot, part.DataRoot, op.ID, vol)
 		if err == nil && part.Copy != "" {
 			p.avoidTrees(s.cfg.DataRoot, mounted)
 		}
-	} else {
+	default:
 		resolve := s.Worker.ResolveHostPath
 		if op.Kind == volumes.Backup && len(part.Policy.Include) > 0 {
 			resolve = s.Worker.ResolveReadableHostPath

@@ -2,6 +2,7 @@ package volumeops
 
 import (
 	"cmp"
+	"context"
 	"os"
 	"path/filepath"
 	"slices"
@@ -17,6 +18,8 @@ type hostWatch struct {
 	events  []*os.File // a watch that the kernel has refused is nil
 	refusal error      // of [watchHostWrites]
 	written sync.Map   // its keys are drafts
+	// unseen says, by directory, why moves, deletions and the writes of other machines or mounts go unnoticed.
+	unseen map[string]error
 }
 
 // watchHost begins to watch the drafts that the undo of a task may restore.
@@ -61,12 +64,9 @@ func (k *keeper) watchHost(task string, stopped []*draft, unit []*database) *hos
 		h.events = append(h.events, events)
 		h.refusal = cmp.Or(h.refusal, err)
 	}
-	events, err := watchOtherWrites(dirs, k.Worker.Cgroup(""), found)
+	events, unseen := watchOtherWrites(dirs, k.Worker.Cgroup(""), found)
 	h.events = append(h.events, events)
-	if err != nil {
-		k.Logger.Warn("cannot watch for moves, links, deletions and writes through other mounts; an undo would revert them",
-			"task", task, "err", err)
-	}
+	h.unseen = unseen
 	return h
 }
 
@@ -83,15 +83,22 @@ func (p *place) isPlainVolume() bool {
 }
 
 // objectionTo returns why a draft must not be restored unattended, or "". It names no file.
-func (h *hostWatch) objectionTo(d *draft) string {
+func (h *hostWatch) objectionTo(ctx context.Context, d *draft) string {
 	if _, isWritten := h.written.Load(d); isWritten {
 		return "a program of the host has written to " + d.Volume.Name
 	}
-	return explainRefusedWatch(d.place, h.refusal)
+	if why := explainRefusedWatch(d.place, h.refusal, h.unseen); why != "" && hasChanged(ctx)(d) {
+		return why
+	}
+	return ""
 }
 
-// explainRefusedWatch returns why the error of a watch prevents the unattended restore of a place, or "".
-func explainRefusedWatch(p *place, refusal error) string {
+// explainRefusedWatch returns why the errors of the two watches prevent the unattended restore of a place that has
+// changed, or "". Other programs use only the directories outside the data root in the ways that the second one sees.
+func explainRefusedWatch(p *place, refusal error, unseen map[string]error) string {
+	if p.isForeign {
+		refusal = cmp.Or(refusal, unseen[p.resolved()])
+	}
 	if refusal == nil || p.isPlainVolume() {
 		return ""
 	}

@@ -38,28 +38,40 @@ type command struct {
 // commandMemory is how long a process ID stands for a command. It is too short for the kernel to use the ID again.
 const commandMemory = 10 * time.Second
 
-// watchOtherWrites calls found for each such file in some directories, until the result is closed. It needs Linux 5.9, or
-// 5.17 for moves, and leaves out a file system without handles.
-func watchOtherWrites(dirs []string, taskCgroups string, found func(path string)) (*os.File, error) {
+// remoteFileSystems can change without an event on this machine. FUSE includes pools such as mergerfs.
+var remoteFileSystems = []uint32{
+	unix.NFS_SUPER_MAGIC, unix.CIFS_SUPER_MAGIC, unix.SMB2_SUPER_MAGIC, unix.CEPH_SUPER_MAGIC, unix.V9FS_MAGIC, unix.FUSE_SUPER_MAGIC,
+}
+
+// watchOtherWrites calls found for each such file in some directories, until the result is closed. It also returns why
+// it may miss some, by directory: it needs Linux 5.17, and a local file system with handles.
+func watchOtherWrites(dirs []string, taskCgroups string, found func(path string)) (events *os.File, unseen map[string]error) {
+	unseen = map[string]error{}
 	fd, err := unix.FanotifyInit(watchFlags|unix.FAN_REPORT_DFID_NAME, unix.O_RDONLY)
 	if err != nil {
-		return nil, fmt.Errorf("fanotify: %w", err)
+		for _, dir := range dirs {
+			unseen[dir] = fmt.Errorf("fanotify: %w", err)
+		}
+		return nil, unseen
 	}
-	events := os.NewFile(uintptr(fd), "fanotify")
+	events = os.NewFile(uintptr(fd), "fanotify")
 	w := &otherWrites{dirs: map[unix.Fsid][]string{}, taskCgroups: taskCgroups, found: found}
-	err = unix.FanotifyMark(fd, unix.FAN_MARK_ADD|unix.FAN_MARK_MOUNT, unix.FAN_OPEN_EXEC, unix.AT_FDCWD, "/bin/sh")
+	_ = unix.FanotifyMark(fd, unix.FAN_MARK_ADD|unix.FAN_MARK_MOUNT, unix.FAN_OPEN_EXEC, unix.AT_FDCWD, "/bin/sh") // see commands
 	for _, dir := range dirs {
 		for _, mask := range []uint64{unix.FAN_CLOSE_WRITE | unix.FAN_CREATE | unix.FAN_DELETE, unix.FAN_RENAME} {
 			const flags = unix.FAN_MARK_ADD | unix.FAN_MARK_FILESYSTEM
-			markErr := unix.FanotifyMark(fd, flags, mask|unix.FAN_ONDIR, unix.AT_FDCWD, dir)
-			err = errors.Join(err, markErr)
+			if err := unix.FanotifyMark(fd, flags, mask|unix.FAN_ONDIR, unix.AT_FDCWD, dir); err != nil {
+				unseen[dir] = fmt.Errorf("fanotify: %w", err)
+			}
 		}
 		var fs unix.Statfs_t
-		err = errors.Join(err, unix.Statfs(dir, &fs))
+		if unix.Statfs(dir, &fs) != nil || slices.Contains(remoteFileSystems, uint32(fs.Type)) {
+			unseen[dir] = errors.New("it is on a network or FUSE file system")
+		}
 		w.dirs[fs.Fsid] = append(w.dirs[fs.Fsid], dir)
 	}
 	go w.read(events)
-	return events, err
+	return events, unseen
 }
 
 func (w *otherWrites) read(events *os.File) {

@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/data/checkpointindex"
 	"github.com/gitopsd/gitopsd/cluster/disk/filetree"
 	"github.com/gitopsd/gitopsd/cluster/disk/treepatch"
@@ -28,6 +29,8 @@ const (
 	// gapsName lists what the source has left out. It exists if the place is patched.
 	gapsName = "left-out"
 	planName = "plan"
+	// scopeName exists if only some paths are patched. It limits the restore of the replaced data too.
+	scopeName = "scope"
 	// savedName is a complete copy of the place from before the patch. It becomes replacedName when the patch is final.
 	savedName = "saved"
 	// changesName is renamed to patchingName before the first change, and exists until the patch is final or undone.
@@ -45,15 +48,21 @@ type patchPlan struct {
 type patchJournal struct {
 	Paths   []string
 	IsSaved bool // false if the place did not exist
+	IsWhole bool // a program changes the place instead, so any path may differ
 }
 
 // staysInPlace reports whether a restore from a source with some gaps must patch the place instead of renaming it.
 func (p *place) staysInPlace(gaps []string) bool { return p.isForeign || len(gaps)+len(p.leftOut) > 0 }
 
 // planPatch prepares a patch from a copy, or from the staged data if source is "". It compares the trees now, so that
-// only later changes are read during the stop.
-func (j *job) planPatch(ctx context.Context, p *place, source string, gaps []string) error {
+// only later changes are read during the stop. scope is nil if the source is complete.
+func (j *job) planPatch(ctx context.Context, p *place, source string, gaps []string, scope *treepatch.Scope) error {
 	plan := patchPlan{Copy: source}
+	if scope != nil {
+		if err := p.store(scopeName, scope); err != nil {
+			return err
+		}
+	}
 	if err := p.store(gapsName, gaps); err != nil {
 		return err
 	}
@@ -96,12 +105,16 @@ func (j *job) withPatch(p *place, f func(*treepatch.Patch, patchPlan) error) err
 	if slices.Contains(slices.Concat(gaps, p.leftOut), ".") && exists(p.path) && !exists(p.file(patchingName)) {
 		return nil
 	}
+	scope, err := p.loadScope()
+	if err != nil {
+		return err
+	}
 	use := func(source string) error {
 		if !exists(source) {
 			return errors.New("the copy to restore is missing")
 		}
 		return f(&treepatch.Patch{
-			Source: source, Live: p.path, ConsumesSource: plan.Copy == "", Progress: j.addProgress,
+			Source: source, Live: p.path, Scope: scope, ConsumesSource: plan.Copy == "", Progress: j.addProgress,
 			Skip: func(rel string) bool { return p.skips(rel) || slices.Contains(gaps, rel) },
 		}, plan)
 	}
@@ -192,7 +205,18 @@ func (j *job) revert(ctx context.Context, p *place) error {
 		if journal.IsSaved && !exists(p.file(savedName)) {
 			return fmt.Errorf("the previous files are missing from %s", p.file(savedName))
 		}
-		patch := &treepatch.Patch{Source: p.file(savedName), Live: p.path, Skip: p.skips, Progress: j.addProgress}
+		scope, err := p.loadScope()
+		if err != nil {
+			return err
+		}
+		patch := &treepatch.Patch{Source: p.file(savedName), Live: p.path, Scope: scope.Reversed(), Skip: p.skips, Progress: j.addProgress}
+		if journal.IsWhole {
+			diff, err := patch.Compare(ctx, treepatch.Diff{})
+			if err != nil {
+				return err
+			}
+			journal.Paths = diff.Paths
+		}
 		if err := p.apply(ctx, patch, journal); err != nil {
 			return err
 		}
@@ -202,7 +226,7 @@ func (j *job) revert(ctx context.Context, p *place) error {
 
 // apply changes the paths of a journal durably.
 func (p *place) apply(ctx context.Context, patch *treepatch.Patch, journal patchJournal) error {
-	if err := patch.Apply(ctx, journal.Paths); err != nil || len(journal.Paths) == 0 {
+	if err := patch.Apply(ctx, journal.Paths); err != nil || len(journal.Paths) == 0 && patch.Scope == nil {
 		return err
 	}
 	_, err := p.flush()
@@ -217,11 +241,47 @@ func (p *place) flush() (settled time.Time, err error) {
 	return filetree.Flush(p.base)
 }
 
-// hasBegunPatch reports whether the operation has begun to change a place of this node.
-func (j *job) hasBegunPatch() (hasBegun bool) {
+// loadScope returns nil if the whole place is patched.
+func (p *place) loadScope() (scope *treepatch.Scope, err error) {
+	if isLimited, err := isPresent(p.file(scopeName)); !isLimited {
+		return nil, err
+	}
+	scope = new(treepatch.Scope)
+	return scope, p.load(scopeName, scope)
+}
+
+// prepareWholeCopy makes sure that there is room for [job.saveWhole].
+func prepareWholeCopy(ctx context.Context, p *place) error {
+	err := p.useWork(p.survey(ctx, false).bytes, append(p.homes, p.nearby)...)
+	if _, lacksRoom := errors.AsType[reserveError](err); lacksRoom {
+		return fmt.Errorf("%w; %s", err, api.NoRoomForCopyHint)
+	}
+	return err
+}
+
+// saveWhole copies a place into which a dump is about to be loaded, so that a failure can be reverted like a patch.
+func (j *job) saveWhole(ctx context.Context, p *place) error {
+	if isSaved, err := isPresent(p.file(patchingName)); isSaved || err != nil || !exists(p.path) {
+		return err
+	}
+	err := withReserve(ctx, p.outside(p.work), func(ctx context.Context) error {
+		mirror := filetree.Mirror{Skip: p.skips, Progress: j.addProgress}
+		return mirror.Update(ctx, p.path, p.file(savedName), filetree.Pass{})
+	})
+	if err == nil {
+		_, err = filetree.Flush(p.work)
+	}
+	if err != nil {
+		return err
+	}
+	return p.store(patchingName, patchJournal{IsSaved: true, IsWhole: true})
+}
+
+// hasBegunSwap reports whether the operation has begun to change a place of this node.
+func (j *job) hasBegunSwap() (hasBegun bool) {
 	for _, part := range j.ownParts() {
 		_ = j.eachPlace(part, func(p *place) error { // the patch itself reports a place that cannot be found
-			hasBegun = hasBegun || exists(p.file(patchingName))
+			hasBegun = hasBegun || exists(p.file(patchingName)) || exists(p.file(markerName))
 			return nil
 		})
 	}

@@ -264,7 +264,7 @@ func (p *place) dropStaged() error {
 	}
 	names := []string{stagedName, scratchName, savedName, changesName, planName}
 	if !exists(p.file(replacedName)) { // the replaced data lacks the same paths
-		names = append(names, gapsName, fileListName)
+		names = append(names, gapsName, scopeName, fileListName)
 	}
 	for _, name := range names {
 		removeErr := os.RemoveAll(p.file(name))

@@ -102,17 +102,22 @@ func findMountedSocket(ctx context.Context, v *state.View, dataRoot string, t st
 
 // forecastRefusals returns why this node would not restore a place unattended: for its own service, and for a client of
 // the database in it.
-func forecastRefusals(ctx context.Context, v *state.View, dataRoot string, p *place) (ofOwnData, ofDatabase string) {
+func forecastRefusals(ctx context.Context, v *state.View, dataRoot string, p *place, isLibrary bool) (ofOwnData, ofDatabase string) {
 	events, err := watchHostWrites([]string{nearestExisting(p.resolved())}, scopeOfMark(p.resolved(), nil), func(string) {})
 	_ = events.Close() // nothing was written
-	if why := explainRefusedWatch(p, err); why != "" {
+	var unseen map[string]error
+	if p.isForeign && exists(p.resolved()) {
+		events, unseen = watchOtherWrites([]string{p.resolved()}, "", func(string) {})
+		_ = events.Close()
+	}
+	if why := explainRefusedWatch(p, err, unseen); why != "" {
 		return why, why
 	}
-	if mayHaveSocket(ctx, p) {
+	if isLibrary && hasSocketNearTop(ctx, p.resolved()) || !isLibrary && mayHaveSocket(ctx, p) {
 		why := p.vol.Name + " has a Unix socket, whose clients cannot be observed"
 		return why, why
 	}
-	if hasUnloggedTables(ctx, p.resolved()) {
+	if !isLibrary && hasUnloggedTables(ctx, p.resolved()) {
 		ofDatabase = "its database has unlogged tables, which a restore empties"
 	}
 	_, users := volumes.Users(v, volumes.Key(p.vol))

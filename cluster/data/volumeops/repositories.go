@@ -21,6 +21,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/reconcile/volumes/coverage"
+	"github.com/gitopsd/gitopsd/sync/plain/ctxtime"
 )
 
 const (
@@ -47,6 +48,7 @@ func (s *service) addRepository(ctx context.Context, r feature.Request, in api.R
 		changes = append(changes, workflow.AbsentSnapshots.Delete(in.Name, e.Version))
 	}
 	changes = append(changes, forgetSurveys(s.View(), in.Repository)...)
+	changes = append(changes, recordStateChoice(s.View(), in)...)
 	old, exists := volumes.Repositories.Get(s.View(), in.Name)
 	if !in.NoState {
 		in.StateRecipient = cmp.Or(in.StateRecipient, old.Value.StateRecipient)
@@ -199,6 +201,9 @@ func (s *service) serveCredentials(
 		return spec, api.Deniedf("", "this worker has no volume in repository %.63q; run the command on a server",
 			in.Name)
 	}
+	if err := s.prepareForWorker(ctx, in.Name); err != nil {
+		return spec, err
+	}
 	err = s.Secrets.OpenJSON(secretPrefix+in.Name, &spec)
 	return spec, err
 }
@@ -215,17 +220,29 @@ func (s *service) open(ctx context.Context, name string) (*restic.Repository, er
 	if self, _ := s.View().Nodes.Get(s.ID); self.Value.Role != state.RoleWorker {
 		return repo, s.Secrets.OpenJSON(secretPrefix+name, &repo.RepositorySpec)
 	}
-	ctx, cancel := context.WithTimeout(ctx, credentialsTimeout)
-	defer cancel()
-	leader, _ := s.Fresh.Voters()
-	client, err := s.Peers.Client(leader)
-	if err == nil {
-		repo.RepositorySpec, err = api.NodeRepository.Call(ctx, client, api.RepositoryName{Name: name})
+	var err error
+	for deadline := time.Now().Add(lockWait); ; {
+		repo.RepositorySpec, err = s.requestCredentials(ctx, name)
+		isDelayed := err != nil && strings.Contains(err.Error(), keyBeingDeleted)
+		if !isDelayed || time.Now().After(deadline) || !ctxtime.Sleep(ctx, pingInterval) {
+			break
+		}
 	}
 	if err != nil {
 		return nil, fmt.Errorf("get the credentials of repository %s from the leader: %w", name, err)
 	}
 	return repo, nil
+}
+
+func (s *service) requestCredentials(ctx context.Context, name string) (api.RepositorySpec, error) {
+	ctx, cancel := context.WithTimeout(ctx, credentialsTimeout)
+	defer cancel()
+	leader, _ := s.Fresh.Voters()
+	client, err := s.Peers.Client(leader)
+	if err != nil {
+		return api.RepositorySpec{}, err
+	}
+	return api.NodeRepository.Call(ctx, client, api.RepositoryName{Name: name})
 }
 
 func (s *service) listSnapshots(ctx context.Context, r api.Reader, q api.SnapshotQuery) ([]api.Snapshot, error) {

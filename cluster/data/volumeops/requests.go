@@ -66,6 +66,13 @@ func (s *service) startBackup(ctx context.Context, r feature.Request, in api.Vol
 	}
 	base := volumes.Operation{ID: api.VolumeOperationID(r.ID), Trigger: volumes.Manual, Actor: r.Actor,
 		Stack: r.Stack}
+	base.IsConfirmed = in.Confirm && s.View().Format >= state.LargeDataFormat
+	due := workflow.WithoutWaiting(coverage.New(s.View()), base, parts, s.Now().Wall)
+	if len(due) == 0 { // the caller still gets an operation to wait for
+		due = parts[:1]
+		due[0].Volumes = nil
+	}
+	parts = due
 	return s.enqueue(ctx, r, volumes.Backup, r.Stack, "backup of "+r.Stack,
 		workflow.CreateBackups(base, parts, s.ID, s.Now())...)
 }
@@ -94,6 +101,9 @@ func (s *service) useSnapshots(ctx context.Context, r feature.Request, in api.Sn
 	op.Foreign = r.Kind == api.ImportVolumes.Kind
 	if r.Kind == api.VerifyVolumes.Kind {
 		op.Kind = volumes.Verify
+	}
+	if !r.Force {
+		workflow.KeepHostPaths(s.View(), &op)
 	}
 	if err := workflow.CheckWritable(s.View(), &op); err != nil {
 		return api.Result{}, err
@@ -144,6 +154,7 @@ func (s *service) startRollback(ctx context.Context, r feature.Request, in api.V
 	if plan.Backup != in.ID {
 		return api.Result{}, api.Conflictf("the snapshot to restore is not the one that was confirmed; try again")
 	}
+	op.IsPartial = in.Partial && s.View().Format >= state.LargeDataFormat
 	return s.start(ctx, r, op)
 }
 

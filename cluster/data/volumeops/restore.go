@@ -17,6 +17,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/data/restic"
 	"github.com/gitopsd/gitopsd/cluster/disk/filetree"
+	"github.com/gitopsd/gitopsd/cluster/disk/treepatch"
 	"github.com/gitopsd/gitopsd/cluster/disk/volume"
 	"github.com/gitopsd/gitopsd/cluster/disk/writablemount"
 	"github.com/gitopsd/gitopsd/cluster/internal/durable"
@@ -68,7 +69,7 @@ func (j *job) openRestorable(ctx context.Context, part volumes.Part) (*restic.Re
 	case !isDump && part.InPlace:
 		err = fmt.Errorf("snapshot %.8s holds files, but the policy of this host path is a dump; remove dump and restore", s.ID)
 	case !isDump:
-	case slices.ContainsFunc(part.Volumes, func(vol state.Volume) bool { return part.HostPaths[vol.Name] != "" }):
+	case !part.InPlace && slices.ContainsFunc(part.Volumes, func(vol state.Volume) bool { return part.HostPaths[vol.Name] != "" }):
 		err = fmt.Errorf("snapshot %.8s is a dump; add its dump and restore commands to the backup policy", s.ID)
 	case len(part.Policy.Restore) == 0:
 		err = fmt.Errorf("snapshot %.8s is a dump; add a restore command to the backup policy", s.ID)
@@ -107,6 +108,9 @@ func (j *job) stage(ctx context.Context, index int, part volumes.Part) (volumes.
 			return p.store(gapsName, []string{"."})
 		}
 		staged.ReplacesNothing = staged.ReplacesNothing && !exists(p.path)
+		if part.InPlace {
+			return prepareWholeCopy(ctx, p)
+		}
 		if staged.Dump {
 			replaced += p.survey(ctx, false).bytes
 			return stageEmpty(p)
@@ -135,13 +139,19 @@ func (j *job) stageVolume(ctx context.Context, repo *restic.Repository, s api.Sn
 	if err == nil {
 		err = j.stageFiles(ctx, repo, s, p, p.file(stagedName))
 	}
+	var scope *treepatch.Scope
+	if _, lacksRoom := errors.AsType[reserveError](err); lacksRoom && j.mayStageSome(p) {
+		scope, err = j.stageDiffering(ctx, repo, s, p)
+		staged.Suspect = joinWarnings(staged.Suspect, "the disk has no room for a second copy of "+p.vol.Name+", so only its "+
+			"databases and the files that were missing or had another size or time were restored; newer files stay")
+	}
 	if errors.Is(err, errNotInParent) {
 		gaps = []string{"."}
 		err = os.Mkdir(p.file(stagedName), 0o755)
 		staged.Suspect = joinWarnings(staged.Suspect, p.vol.Name+" is newer than the snapshot, and is not restored")
 	}
-	if err == nil && p.staysInPlace(gaps) {
-		err = j.planPatch(ctx, p, "", gaps)
+	if err == nil && (p.staysInPlace(gaps) || scope != nil) {
+		err = j.planPatch(ctx, p, "", gaps, scope)
 	}
 	if err != nil {
 		return err
@@ -268,14 +278,14 @@ func (j *job) load(ctx context.Context, part volumes.Part) error {
 		req := runtime.ExecRequest{Command: part.Policy.Restore, Stdin: io.TeeReader(dump, j)}
 		return j.exec(ctx, part, "restore", req)
 	}
-	if part.InPlace { // an interruption could not be undone
+	if part.InPlace && len(part.HostPaths) == 0 { // an interruption could not be undone
 		return run(ctx)
 	}
 	if err := withReserve(ctx, p.work, run); err != nil {
 		return err
 	}
 	return j.eachPlace(part, func(p *place) error { // the command may not have synced what it wrote
-		_, err := filetree.Flush(p.work)
+		_, err := p.flush()
 		return err
 	})
 }
@@ -287,7 +297,9 @@ func (j *job) finishRestore(ctx context.Context, part volumes.Part) error {
 		if err != nil {
 			return err
 		}
-		return p.dropStaged()
+		if err := p.dropStaged(); err != nil {
+			return err
+		}
 	}
 	return j.eachPlace(part, func(p *place) error {
 		if isNew := len(j.op.Lost) > 0 && j.op.Error == ""; isNew && p.vol.Kind == manifest.MountVolume && p.vol.Own && p.view == "" {
@@ -299,7 +311,7 @@ func (j *job) finishRestore(ctx context.Context, part volumes.Part) error {
 			return fmt.Errorf("some of its files are in %s", p.file(replacedName))
 		}
 		// The node was lost before it could revert, and the volume has gone to another one.
-		if j.op.Error != "" && !j.op.IsAbandoned && !workflow.IsTracked(j.View(), j.ID, p.vol) {
+		if j.op.Error != "" && !j.op.IsAbandoned && !part.IsShared && !workflow.IsTracked(j.View(), j.ID, p.vol) {
 			if err := j.revert(ctx, p); err != nil {
 				return err
 			}

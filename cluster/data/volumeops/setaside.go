@@ -133,8 +133,7 @@ func (k *keeper) KeepLayer(ctx context.Context, task state.Task, container, dir 
 	if c.Bytes == 0 {
 		return err
 	}
-	k.lockOf(c.Stack).Lock()
-	defer k.lockOf(c.Stack).Unlock()
+	defer k.lockCopies(c.Stack, c.Volume)()
 	if e, isKnown := k.store.Get(c.ID, c.Volume); isKnown && !e.IsPartial && exists(c.Path) { // by a concurrent sweep
 		return nil
 	}

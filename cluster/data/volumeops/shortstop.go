@@ -1,23 +1,19 @@
 package volumeops
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
-	"slices"
 	"sync"
-	"syscall"
 	"time"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/data/restic"
 	"github.com/gitopsd/gitopsd/cluster/disk/filetree"
+	"github.com/gitopsd/gitopsd/cluster/disk/openfiles"
 	"github.com/gitopsd/gitopsd/cluster/disk/volume"
 	"github.com/gitopsd/gitopsd/reconcile/backup/workflow"
 	"github.com/gitopsd/gitopsd/reconcile/volumes"
@@ -46,9 +42,13 @@ var returnTimeout = 5 * time.Minute
 
 // headStart is what a part's backup remembers between phases. A copy is not synced, so it must not outlive the agent.
 type headStart struct {
-	settled time.Time                   // files that last changed before this time need no second reading
+	settled          time.Time // files that last changed before this time need no second reading
+	areTimesReliable bool      // that holds for mapped files too
+	// written has the files that were open for writing then, and whether they were mapped.
+	written map[openfiles.Inode]bool
 	parent  string                      // the snapshot from before the stop
 	senders map[string]*filetree.Sender // by the path of a place; nil without a copy
+	found   *findings                   // of a separate part, which is not measured again in the stop
 }
 
 func (j *job) hasShortStop(part volumes.Part) bool {
@@ -85,7 +85,7 @@ func (j *job) prepareShortStop(
 	ctx context.Context, repo *restic.Repository, s *api.Snapshot, part volumes.Part, places []*place,
 ) error {
 	ahead := j.headStartOf(part)
-	ahead.settled = settle(places)
+	ahead.observe(places)
 	var total int64
 	for _, p := range places {
 		size, _ := workflow.SizeOf(j.View(), part, p.vol)
@@ -102,9 +102,14 @@ func (j *job) prepareShortStop(
 		}
 		j.Logger.Warn("failed to copy data ahead of a backup; uploading it instead", "stack", j.op.Stack, "err", err)
 	}
-	err := j.backUpFiles(ctx, repo, s, places, restic.Input{Reread: true})
-	if err == nil {
-		ahead.parent = s.ID
+	return j.uploadAhead(ctx, repo, s, part, places)
+}
+
+// uploadAhead takes the snapshot with which the stop compares the files.
+func (j *job) uploadAhead(ctx context.Context, repo *restic.Repository, s *api.Snapshot, part volumes.Part, places []*place) error {
+	err := j.backUpChanges(ctx, repo, s, part, places)
+	if err == nil || errors.Is(err, restic.ErrIncomplete) {
+		j.headStartOf(part).parent = s.ID
 	}
 	return err
 }
@@ -126,11 +131,7 @@ func (j *job) saveDuringStop(
 	if (ahead.senders != nil || j.hasLostRepository) && j.copyPlaces(ctx, part, places, false) == nil {
 		return true, nil
 	}
-	in := restic.Input{Reread: true}
-	if ahead.parent != "" && markUnsettled(ctx, places, ahead.settled) {
-		in = restic.Input{Parent: ahead.parent}
-	}
-	err = j.backUpFiles(ctx, repo, s, places, in)
+	err = j.backUpChanges(ctx, repo, s, part, places)
 	if err == nil || ctx.Err() != nil || errors.Is(err, restic.ErrIncomplete) {
 		return false, err
 	}
@@ -158,7 +159,7 @@ func (j *job) uploadCopy(
 	ctx context.Context, repo *restic.Repository, s *api.Snapshot, part volumes.Part, places []*place,
 ) error {
 	if j.headStartOf(part).senders == nil {
-		return errors.New("the agent restarted")
+		return errors.New(workflow.AgentRestarted)
 	}
 	for deadline := time.Now().Add(returnTimeout); ; {
 		limited, cancel := context.WithTimeout(ctx, pingTimeout)
@@ -193,7 +194,10 @@ func (j *job) copyPlaces(ctx context.Context, part volumes.Part, places []*place
 		if ahead.senders[p.path] == nil {
 			ahead.senders[p.path] = &filetree.Sender{Skip: p.skips}
 		}
-		pass := filetree.Pass{Live: isLive, Settled: ahead.settled}
+		pass := filetree.Pass{Live: isLive}
+		if ahead.areTimesReliable {
+			pass.Settled = ahead.settled
+		}
 		if err := copyPass(ctx, ahead.senders[p.path], pass, p.outside(p.path), j.copyOf(part, p)); err != nil {
 			ahead.senders = nil
 			return errors.Join(err, os.RemoveAll(j.copyDir(part)))
@@ -212,42 +216,4 @@ func copyPass(ctx context.Context, sender *filetree.Sender, pass filetree.Pass, 
 		w.CloseWithError(source.withLive(func(live string) error { return sender.Send(ctx, w, live, pass) }))
 	})
 	return new(filetree.Receiver).Receive(reservingReader{r, filepath.Dir(to)}, to)
-}
-
-// settle flushes the places, after which each write through a memory mapping updates a file's change time at least
-// once. It returns a time before that, or zero on a file system that does not guarantee it.
-func settle(places []*place) (earliest time.Time) {
-	reliable := []int64{unix.EXT4_SUPER_MAGIC, unix.XFS_SUPER_MAGIC, unix.BTRFS_SUPER_MAGIC}
-	for _, p := range places {
-		var info unix.Statfs_t
-		if unix.Statfs(p.outside(p.path), &info) != nil || !slices.Contains(reliable, info.Type) {
-			return time.Time{}
-		}
-		settled, err := filetree.Flush(p.outside(p.path))
-		if err != nil {
-			return time.Time{}
-		}
-		earliest = cmp.Or(earliest, settled)
-	}
-	return earliest
-}
-
-// markUnsettled advances the change time of each file that has changed since a time, so that restic reads it again. A
-// mapped page that was dirty when restic first read it can have changed without a trace. It reports whether it succeeded.
-func markUnsettled(ctx context.Context, places []*place, settled time.Time) bool {
-	mark := func(f walkedFile) error {
-		before := f.stat().Ctim
-		if f.IsDir() || time.Unix(before.Unix()).Before(settled) {
-			return nil
-		}
-		if err := f.root.Chtimes(f.name, time.Now(), time.Time{}); err != nil {
-			return err
-		}
-		after, err := f.root.Lstat(f.name)
-		if err == nil && after.Sys().(*syscall.Stat_t).Ctim == before {
-			return errors.New("the change time is too coarse")
-		}
-		return err
-	}
-	return !settled.IsZero() && !slices.ContainsFunc(places, func(p *place) bool { return p.walk(ctx, mark) != nil })
 }

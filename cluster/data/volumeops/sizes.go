@@ -66,20 +66,35 @@ func (s *service) measureVolume(
 	if size.NoData, err = p.explainNoData(part.HostPaths[vol.Name]); err != nil || size.NoData != "" {
 		return size, err
 	}
-	v := s.View()
-	_, allowance := workflow.SizeOf(v, part, vol)
-	names := repositoryNames(v)
+	_, allowance := workflow.SizeOf(s.View(), part, vol)
 	began := time.Now()
+	databases := pathSet{}
+	size, err = s.measurePlace(ctx, p, func(f walkedFile, bytes int64) bool {
+		if op.Kind == volumes.Backup {
+			databases.addDatabase(f)
+		}
+		return bytes <= allowance || time.Since(began) <= countTime
+	})
+	if size.Bytes > allowance {
+		databases.eachFile(ctx, p, func(f walkedFile) { size.DatabaseBytes += f.Size() })
+	}
+	return size, err
+}
+
+// measurePlace calls visit for each entry, with the sum so far. It stops counting once that returns false.
+func (s *service) measurePlace(ctx context.Context, p *place, visit func(f walkedFile, bytes int64) bool) (size volumes.Size, err error) {
+	names := repositoryNames(s.View())
 	size.Mounts = p.mounts
 	_ = p.walk(ctx, func(f walkedFile) error { // restic reports what cannot be read
 		if !f.IsDir() {
 			size.Bytes += f.Size()
+			size.DiskBytes += f.diskBytes()
 			size.LacksLog = f.rel == "." && usesWriteAheadLog(f.root, f.name)
 		} else if slices.Contains(names, f.Name()) && isRepository(f) {
 			size.Repositories = append(size.Repositories, f.rel)
 			return fs.SkipDir
 		}
-		if size.Partial = size.Bytes > allowance && time.Since(began) > countTime; size.Partial {
+		if size.Partial = !visit(f, size.Bytes); size.Partial {
 			return fs.SkipAll
 		}
 		return nil
@@ -171,7 +186,8 @@ func (s *service) measureItems(ctx context.Context, items []volumestatus.DataIte
 		}
 		host := item.Part.HostPaths[item.Volume.Name]
 		isUnwanted := host != "" && item.Part.Policy.Repository == "" && (volumes.IsUnsavedPath(host) || item.Part.Service == "")
-		if item.Volume.Node == s.ID && !item.Part.InPlace && !isUnwanted {
+		isUnmounted := item.Part.IsShared && host == ""
+		if item.Volume.Node == s.ID && !item.Part.InPlace && !isUnwanted && !isUnmounted {
 			started[volumes.Key(item.Volume)] = s.startMeasurement(ctx, item)
 		}
 	}

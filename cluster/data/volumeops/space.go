@@ -58,13 +58,18 @@ func (reserveError) Unwrap() error   { return unix.ENOSPC }
 
 // withReserve calls f, which makes another process write below dir, and cancels it at the reserve.
 func withReserve(ctx context.Context, dir string, f func(context.Context) error) error {
+	return withCheck(ctx, func() error { return checkSpace(dir, 0) }, f)
+}
+
+// withCheck cancels f once check fails, and then returns that error.
+func withCheck(ctx context.Context, check func() error, f func(context.Context) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	var full error
 	var group sync.WaitGroup
 	group.Go(func() {
 		defer cancel()
 		for ; ctx.Err() == nil; ctxtime.Sleep(ctx, spacePoll) {
-			if full = checkSpace(dir, 0); full != nil {
+			if full = check(); full != nil {
 				return
 			}
 		}

@@ -130,8 +130,11 @@ func doubtSurvivor(ctx context.Context, repo *restic.Repository, s api.Snapshot,
 	if root := s.Volumes[s.NameOf(p.vol)]; s.Consistency == manifest.ConsistencyDump {
 		saved.newest = s.Time
 	} else if root != "" {
-		err := repo.Walk(ctx, s.ID, root, func(rel string, isFile bool, modified time.Time) {
-			saved.add(rel, isFile, modified)
+		err := repo.Walk(ctx, s.ID, root, func(rel string, node restic.Node) {
+			isFile, modified := node.Type == "file", node.Modified
+			if isFile || node.Type == "dir" {
+				saved.add(rel, isFile, modified)
+			}
 			info, err := os.Lstat(filepath.Join(p.outside(p.path), rel))
 			if err == nil && isFile && info.ModTime().Add(slack).Before(modified) {
 				older = cmp.Or(older, path.Join(name, rel))

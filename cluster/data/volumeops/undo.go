@@ -18,6 +18,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/disk/treepatch"
 	"github.com/gitopsd/gitopsd/cluster/disk/volume"
+	"github.com/gitopsd/gitopsd/cluster/internal/durable"
 	"github.com/gitopsd/gitopsd/cluster/network"
 	"github.com/gitopsd/gitopsd/reconcile/backup/workflow"
 	"github.com/gitopsd/gitopsd/reconcile/operate/checkpoint"
@@ -54,6 +55,10 @@ type watch struct {
 	// are not in the unit.
 	databases []string
 	addresses []netip.Addr
+
+	// countsDatabases is set if a reply from the port of another database keeps the old version from returning.
+	countsDatabases bool
+	hasUsedDatabase atomic.Bool
 
 	withholding sync.Mutex
 	withheld    string // describes the rules in force
@@ -133,10 +138,18 @@ func (k *keeper) beginWatch(task string, drafts, stopped []*draft, unit []*datab
 	w := &watch{observed: observed{task: e.Value}, since: time.Now().Add(-clockTick), host: host}
 	w.databases = databasesToWatch(v, e.Value)
 	hasSharedStorage := checkpoint.SharedStorageOf(v, e.Value.Stack, spec) != ""
-	isRestorable := w.sort(drafts, stopped) && !hasSharedStorage
+	isSorted := w.sort(drafts, stopped)
+	gaps := slices.DeleteFunc(slices.Clone(drafts), func(d *draft) bool { return d.IsIndirect || !d.IsGap() || v.Format < state.LargeDataFormat })
+	hasOtherFiles := len(w.others) > 0 && len(unit)+len(gaps) > 0 && v.Format >= state.LargeDataFormat
+	isRestorable := isSorted && (len(w.drafts) > 0 || hasOtherFiles) && !hasSharedStorage
+	w.countsDatabases = mayUseOutsideDatabase(v, e.Value)
 	isObservable := nets != nil && spec.NetworkMode != "host" && e.Value.Node == k.ID && !spec.Job()
-	if !isObservable || !isRestorable && len(w.databases) == 0 {
+	isUndoable := isRestorable || len(w.databases) > 0
+	if !isObservable || !isUndoable && !w.countsDatabases {
 		return
+	}
+	if !isUndoable {
+		w.drafts, unit = nil, nil
 	}
 	members := coverage.TasksOf(v, w.databases)
 	for _, db := range unit {
@@ -158,9 +171,38 @@ func (k *keeper) beginWatch(task string, drafts, stopped []*draft, unit []*datab
 	for _, d := range w.parts(true) {
 		d.IsExclusive = true
 	}
+	for i := 0; i < len(gaps) && isRestorable && len(w.drafts) == 0; i++ {
+		gaps[i].IsExclusive = true
+	}
 }
 
-// sort divides the task's own drafts into those that can be restored and the others. It reports whether any can.
+// mayUseOutsideDatabase reports whether a task is an update to another image, and declares no side-by-side versions.
+func mayUseOutsideDatabase(v *state.View, t state.Task) bool {
+	svc, _ := v.Services.Get(t.Key())
+	isUpdate := svc.Value.Stable != "" && t.Spec != svc.Value.Stable && svc.Value.Step != state.StepDone
+	return isUpdate && migration.MayBringNewImage(v, t, svc.Value.Stable) && migration.OwnsItsDatabases(v, t.Stack, v.ServiceSpec(t.Spec))
+}
+
+// Observe implements [taskrun.DataKeeper].
+func (k *keeper) Observe(task string) (copyTime time.Duration, hasUsedDatabase, isWatching bool) {
+	if clock, isKnown := k.clocks.Load(task); isKnown {
+		copyTime = clock.(*copyClock).total()
+	}
+	w := k.watchOf(task)
+	if w == nil || !w.countsDatabases {
+		return copyTime, false, false
+	}
+	if !w.hasUsedDatabase.Load() && k.contactOf(&w.observed, false).Databases {
+		w.hasUsedDatabase.Store(true)
+	}
+	hasUsedDatabase = w.hasUsedDatabase.Load()
+	svc, _ := k.View().Services.Get(w.task.Key())
+	isUnderWay := svc.Value.Step != state.StepDone && svc.Value.Step != state.StepPaused
+	return copyTime, hasUsedDatabase, !hasUsedDatabase && isUnderWay
+}
+
+// sort divides the task's own drafts into those that can be restored and the others. It reports whether it knows where
+// all of them are.
 func (w *watch) sort(drafts, stopped []*draft) bool {
 	for _, d := range drafts {
 		if d.hadSocket && !d.IsIndirect {
@@ -183,7 +225,7 @@ func (w *watch) sort(drafts, stopped []*draft) bool {
 	w.others = slices.DeleteFunc(slices.Clone(w.others), func(path string) bool { // one host path of the task inside another
 		return slices.ContainsFunc(w.drafts, func(d *draft) bool { return d.Volume.Name == path })
 	})
-	return len(w.drafts) > 0
+	return true
 }
 
 // parts returns the drafts that an undo restores.
@@ -222,6 +264,7 @@ func (k *keeper) NoteAccess(task string) {
 // AfterStop implements [taskrun.DataKeeper].
 func (k *keeper) AfterStop(task string) {
 	k.requests.Delete(task)
+	k.clocks.Delete(task)
 	for _, o := range k.observedAs(task) {
 		o.final.CompareAndSwap(nil, new(k.contactOf(o, false)))
 	}
@@ -266,7 +309,7 @@ func (j *job) checkUndo(ctx context.Context) error {
 	if j.op.Undoes == "" || j.op.Phase != volumes.Preparing && j.op.Phase != volumes.Swapping {
 		return nil
 	}
-	if j.interrupted && j.hasBegunPatch() { // an earlier agent has made these checks
+	if j.interrupted && (exists(j.proofMarker()) || j.hasBegunSwap()) { // an earlier agent has made these checks
 		return nil
 	}
 	undo, _ := state.Undos.Get(j.View(), j.op.Undoes)
@@ -274,8 +317,6 @@ func (j *job) checkUndo(ctx context.Context) error {
 	if w == nil {
 		return errors.New(explainUnwatched(j.View(), undo.Value.Task))
 	}
-	ctx, cancel := context.WithTimeout(ctx, finalTimeout)
-	defer cancel()
 	parts := w.parts(undo.Value.WithDatabases)
 	if len(parts) != len(j.op.Parts) && !j.op.IsOnlyProof() {
 		w.object("a part of its checkpoint was deleted")
@@ -284,8 +325,13 @@ func (j *job) checkUndo(ctx context.Context) error {
 		w.object(objectionSocket)
 	}
 	for _, d := range parts {
-		if why := w.host.objectionTo(d); why != "" {
+		if why := w.host.objectionTo(ctx, d); why != "" {
 			w.object(why)
+		}
+		if e, _ := j.keeper.store.Get(d.ID, d.Volume); e.HasList && j.op.Phase == volumes.Preparing { // the restore checks again
+			if _, err := j.scopeOf(ctx, d.place, e); err != nil {
+				w.object(withoutFileName(err).Error())
+			}
 		}
 	}
 	for _, path := range w.others {
@@ -297,6 +343,35 @@ func (j *job) checkUndo(ctx context.Context) error {
 		return errors.New(*why)
 	}
 	return j.checkContact(ctx, w, undo.Value.WithDatabases)
+}
+
+// proofMarker returns the file that exists once the checks of an undo have passed with its tasks stopped.
+func (j *job) proofMarker() string {
+	return filepath.Join(j.cfg.DataRoot, volume.WorkDir, j.op.ID+"-proven")
+}
+
+// stageUndo prepares an automatic restore only after the stop. The evidence is complete by then, so the part that takes
+// time can continue after a power cut.
+func (j *job) stageUndo(ctx context.Context) (err error) {
+	if j.op.Undoes == "" || j.hasBegunSwap() {
+		return nil
+	}
+	if err := os.MkdirAll(j.proofMarker(), 0o700); err != nil {
+		return err
+	}
+	if err := durable.Sync(filepath.Dir(j.proofMarker())); err != nil {
+		return err
+	}
+	for i, part := range j.ownParts() {
+		if err := j.eachPlace(part, (*place).dropStaged); err != nil { // of an earlier agent
+			return err
+		}
+		if j.snapshots[i], err = j.stageCopy(ctx, part); err != nil {
+			_ = j.eachPlace(part, (*place).dropStaged) // a full disk must be freed now; Cleaning reports errors
+			return err
+		}
+	}
+	return nil
 }
 
 func explainUnwatched(v *state.View, task string) string {
@@ -337,7 +412,9 @@ func (k *keeper) checkCompanions(w *watch) error {
 // checkContact returns an error unless nothing outside a task's unit has reached it, or it has changed no data.
 func (j *job) checkContact(ctx context.Context, w *watch, withDatabases bool) error {
 	hasStopped := j.op.Phase == volumes.Swapping
-	socket := findMountedSocket(ctx, j.View(), j.cfg.DataRoot, w.task)
+	searching, cancel := context.WithTimeout(ctx, finalTimeout)
+	defer cancel()
+	socket := findMountedSocket(searching, j.View(), j.cfg.DataRoot, w.task)
 	isOutsideUnit := func(key string) bool {
 		return !slices.ContainsFunc(w.unit, func(db *database) bool { return db.task.Key() == key })
 	}
@@ -345,6 +422,8 @@ func (j *job) checkContact(ctx context.Context, w *watch, withDatabases bool) er
 	case contact.Members && slices.ContainsFunc(w.databases, isOutsideUnit):
 		key := w.databases[slices.IndexFunc(w.databases, isOutsideUnit)]
 		return errors.New("it has used its database " + key + ", which cannot go back with it")
+	case contact.Databases && w.countsDatabases:
+		return errors.New(migration.UsedOutsideDatabase)
 	case contact.Others || socket != "":
 		mayHaveCalled := contact.Servers && w.mayHideDatabase(j.View())
 		mayHaveMigratedServer := (mayHaveCalled || socket != "") && !workflow.IsProxy(j.View(), w.task)
@@ -394,8 +473,11 @@ func hasChanged(ctx context.Context) func(*draft) bool {
 		return err == nil && info.IsDir()
 	}
 	return func(d *draft) bool {
-		return withPlaces([]*place{d.place}, func() error {
+		return d.HasList && hasChangedListed(ctx, d) || withPlaces([]*place{d.place}, func() error {
 			patch := treepatch.Patch{Source: d.data, Live: d.place.path, Skip: d.place.skips}
+			if d.HasList {
+				patch.Scope = &treepatch.Scope{Roots: d.selection.Copied}
+			}
 			diff, err := patch.Compare(ctx, treepatch.Diff{})
 			if slices.ContainsFunc(diff.Paths, func(name string) bool { return !isDir(patch.Source, name) || !isDir(patch.Live, name) }) {
 				return fs.ErrExist

@@ -12,13 +12,12 @@ import (
 )
 
 func TestRefusedWatchBlocksOnlyWhatTheHostMayWrite(t *testing.T) {
-	h := &hostWatch{refusal: syscall.EPERM}
 	for p, isBlocked := range map[*place]bool{
 		{vol: state.Volume{Kind: manifest.MountVolume}}:                  false,
 		{vol: state.Volume{Kind: manifest.MountVolume}, isForeign: true}: true, // it binds a directory
 		{vol: state.Volume{Kind: manifest.MountBind}, isForeign: true}:   true,
 	} {
-		if why := h.objectionTo(&draft{place: p}); (why != "") != isBlocked {
+		if why := explainRefusedWatch(p, syscall.EPERM, nil); (why != "") != isBlocked {
 			t.Errorf("%+v: got %q", p, why)
 		}
 	}

@@ -44,6 +44,7 @@ type service struct {
 	senders sync.Map      // *sender by senderKey
 
 	headStarts   sync.Map      // *headStart by copyDir
+	served       sync.Map      // *servedMount by the name of its volume
 	measurements sync.Map      // *measurement
 	walks        chan struct{} // limits the measurements that API requests start
 
@@ -59,6 +60,7 @@ func New(host feature.Host, cfg Config) feature.Feature {
 	return feature.Feature{
 		Controllers: []control.Controller{
 			control.OnLeader("volume operations", s.runLeader),
+			control.OnLeader("state keys", s.runStateKeys),
 			control.OnNode("volume agent", s.runAgent),
 			control.OnNode("snapshot presence", s.runPresenceLoop),
 			control.OnNode("copies of data", s.keeper.runSweeper),
@@ -85,6 +87,7 @@ func New(host feature.Host, cfg Config) feature.Feature {
 		Routes: []api.Route{
 			api.ListRepositories.Handle(s.listRepositories),
 			api.PrepareRepository.Handle(s.prepareRepository),
+			api.NewStateKey.Handle(s.newStateKey),
 			api.NodeRepository.Handle(s.serveCredentials),
 			api.NodeGenerated.Handle(s.serveValues),
 			api.ListSnapshots.Handle(s.listSnapshots),
@@ -137,7 +140,7 @@ func (w *watcher) observe(v *state.View) bool {
 			w.active, w.awaits = w.active || e.Value.Phase != volumes.Done, w.awaits || e.Value.Unretired
 		}
 	}
-	if nodes, _ := v.Since(w.seen, "nodes"); w.awaits && len(nodes) > 0 {
+	if nodes, _ := v.Since(w.seen, "nodes"); len(nodes) > 0 && (w.awaits || workflow.AwaitsNode(v)) {
 		due = true
 	}
 	requested := state.FinalSnapshots.Changed(v, w.seen)

@@ -23,7 +23,7 @@ func doubtContent(c *coverage.Index, stack string, part volumes.Part, vol state.
 	if !part.NeedsSizes() {
 		return state.Reason{}
 	}
-	e, _ := coverage.Sizes.Get(c.View, volumes.Key(vol))
+	e, _ := coverage.Sizes.Get(c.View, coverage.SizeKey(part, vol))
 	saved := e.Value.Saved
 	if saved.Filled.ID != "" && !saved.Emptied.IsZero() && now.Sub(saved.Emptied) < emptiedTime {
 		why := state.Reason{ID: catalog.BackupSuspect, Message: fmt.Sprintf("%s had %s, and was empty at its last backup",

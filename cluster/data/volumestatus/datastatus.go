@@ -53,6 +53,11 @@ func DataItems(v *state.View, matches func(stack string) bool) (items []DataItem
 			items = append(items, item)
 		}
 	}
+	for _, key := range state.Keys(covered) {
+		if covered[key].Part.IsShared && !v.Volumes.Has(key) {
+			items = append(items, covered[key])
+		}
+	}
 	return items
 }
 
@@ -126,6 +131,7 @@ func describeBackup(c *coverage.Index, row *api.DataStatus, now plan.Now, item D
 	doubt := doubtContent(c, item.Stack, part, item.Volume, now.Wall)
 	gap, fix := c.ExplainGap(item.Stack, part, item.Volume, size)
 	damage := workflow.DamageOf(c.View, item.Stack, part)
+	pending := c.ExplainPending(item.Stack, part, now.Wall)
 	row.State = api.DataAtRisk
 	switch err := workflow.CheckRepository(c.View, part.Policy.Repository, item.Stack); {
 	case c.View.IsEjected(item.Stack):
@@ -143,6 +149,10 @@ func describeBackup(c *coverage.Index, row *api.DataStatus, now plan.Now, item D
 		row.Detail = "repository " + part.Policy.Repository + " lacks the last snapshot"
 	case result.Suspect != "":
 		row.Detail = "the last backup may be unusable: " + result.Suspect
+	case pending.Problem != "" && row.LastBackup.IsZero():
+		row.State, row.Detail = api.DataUnsaved, pending.String()
+	case pending.Problem != "":
+		row.Detail = pending.String()
 	case row.LastBackup.IsZero() || !isSaved:
 		row.State, row.Detail = api.DataUnsaved, "none yet; run `gitopsctl volume backup "+item.Stack+"`"
 	default:
@@ -232,11 +242,22 @@ func UntrackedData(v *state.View, stack string) (all []api.DataStatus) {
 				continue
 			case m.Spec.Backup != nil && slices.Contains(m.Spec.Backup.Exclude, mount.Target):
 				row.State, row.Detail = api.DataExcluded, "listed under exclude"
+			case isSavedElsewhere(v, mount):
+				row.State, row.Detail = api.DataExcluded, "another stack backs it up"
 			default:
-				row.State, row.Detail = api.DataUnsaved, "shared storage; back it up on its server"
+				row.State, row.Detail = api.DataUnsaved, "shared storage; give it a backup policy without a dump, or back it up on its server"
 			}
 			all = append(all, row)
 		}
 	}
 	return all
+}
+
+// isSavedElsewhere reports whether some service backs up the shared storage of a mount.
+func isSavedElsewhere(v *state.View, mount manifest.Mount) bool {
+	c := coverage.New(v)
+	isOfMount := func(p volumes.Part) bool { return p.IsShared && p.Volumes[0].Name == mount.Source }
+	return slices.ContainsFunc(c.SharedWriters(state.Volume{Kind: mount.Kind, Name: mount.Source}), func(m coverage.Member) bool {
+		return m.Spec.Backup != nil && slices.ContainsFunc(c.Candidates(m), isOfMount)
+	})
 }

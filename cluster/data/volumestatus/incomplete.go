@@ -1,8 +1,10 @@
 package volumestatus
 
 import (
+	"cmp"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/reconcile/backup/workflow"
@@ -51,16 +53,31 @@ func explainDumpOnly(p volumes.Part) string {
 		"the files, or exclude the mounts that the dump does not contain"
 }
 
-func incompleteNotices(h volumes.BackupHistory, c *coverage.Index, m coverage.Member) (notices []api.Notice) {
+func incompleteNotices(h volumes.BackupHistory, c *coverage.Index, m coverage.Member, now time.Time) (notices []api.Notice) {
 	v, name, service := c.View, m.Stack.Name, m.Spec.Name
 	for _, p := range c.ServiceParts(m) {
-		if why := explainIncomplete(h, p, h.CurrentResult(p, volumes.RejectedNodes(v, p.Volumes))); why != "" {
-			notices = append(notices, api.Notice{Stack: name, Service: service, Reason: state.Reason{
+		gap := c.ExplainPending(name, p, now)
+		if why := cmp.Or(gap.Problem, explainIncomplete(h, p, h.CurrentResult(p, volumes.RejectedNodes(v, p.Volumes)))); why != "" {
+			notices = append(notices, api.Notice{Stack: name, Service: service, Action: gap.Fix, Reason: state.Reason{
 				ID: catalog.BackupIncomplete, Message: "the backup of " + state.ServiceKey(name, service) + " is incomplete: " + why,
 			}})
 		}
 	}
 	return notices
+}
+
+// firstStopNotice announces the first default backup of a service in another format than Compose. Earlier releases
+// passed those by, and such a service may not expect to be stopped.
+func firstStopNotice(h volumes.BackupHistory, m coverage.Member, now plan.Now) []api.Notice {
+	next, isCompose := h.Next(now, h.Tick), !m.Spec.Main().ScratchVolumes
+	if isCompose || !volumes.IsPlainDefault(m.Spec.Backup) || len(h.Results) > 0 || next.IsZero() {
+		return nil
+	}
+	message := "defaults.backup stops " + m.Key() + " briefly for each backup, first at " + next.UTC().Format(time.RFC3339)
+	return []api.Notice{{
+		Stack: m.Stack.Name, Service: m.Spec.Name, Reason: state.Reason{ID: catalog.BackupAnnounced, Message: message},
+		Action: "to keep it running, give it a dump or `backup: false` under x-gitops",
+	}}
 }
 
 const lapseFix = "if that is a mistake, correct include, exclude or the backup policy; `gitopsctl volume status` says why"

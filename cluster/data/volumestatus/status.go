@@ -25,11 +25,15 @@ func OfOperation(v *state.View, op *volumes.Operation) api.VolumeOperation {
 		Phase: string(op.Phase), Finished: op.IsFinished(v),
 		Started: op.Started, Downtime: manifest.Duration(op.Downtime), OldData: op.OldData,
 	}
+	if op.IsSeparateBackup() && op.Phase == volumes.Preparing {
+		st.Phase = string(volumes.Uploading)
+	}
 	if op.Extract != "" {
 		st.Kind = string(volumes.Restore)
 	}
 	st.Warning, st.Error = currentProblems(v, op)
 	st.HostFiles = op.HostFiles()
+	st.IsPostponed = op.IsSeparateBackup() && op.IsDecided() && op.Error == "" && op.Parts[0].Snapshot.ID == ""
 	awaitsNode := op.Kind == volumes.Restore && op.Phase == volumes.Cleaning // it lists the copy when it is back
 	st.SetAside = op.OldData && len(op.Lost) == 0 && (awaitsNode || slices.ContainsFunc(state.CopiesOf(v, op.Stack), op.HasSetAside))
 	if op.Phase != volumes.Queued && !op.IsDecided() {
@@ -82,7 +86,8 @@ func currentProblems(v *state.View, op *volumes.Operation) (warning, failure str
 
 // Backups returns the backup status of a stack.
 func Backups(v *state.View, now plan.Now, stack string) (all []api.VolumeBackup) {
-	for _, p := range coverage.PartsOf(v, stack) {
+	c := coverage.New(v)
+	for _, p := range c.PartsOf(stack) {
 		e, _ := volumes.BackupHistories.Get(v, state.ServiceKey(stack, p.Service))
 		rejected := volumes.RejectedNodes(v, p.Volumes)
 		result := e.Value.CurrentResult(p, rejected)
@@ -94,12 +99,17 @@ func Backups(v *state.View, now plan.Now, stack string) (all []api.VolumeBackup)
 		if v.IsEjected(stack) {
 			next = time.Time{}
 		}
+		pending := c.ExplainPending(stack, p, now.Wall)
+		restore := volumes.Operation{Kind: volumes.Restore, Parts: []volumes.Part{p}}
+		workflow.KeepHostPaths(v, &restore)
 		all = append(all, api.VolumeBackup{
 			Stack: stack, Service: p.Service, Replica: p.Replica, Volumes: p.Volumes,
 			Repository: p.Policy.Repository, Consistency: p.Policy.Consistency,
 			Next: next, BackupResult: result,
 			InPlace: p.InPlace, NodeLost: !volumes.IsReachable(v, p.Node), RejectedNodes: rejected, SnapshotMissing: isMissing,
-			Incomplete: explainIncomplete(e.Value, p, result), Default: p.Policy.Default, TooLarge: p.TooLarge,
+			Incomplete: cmp.Or(pending.String(), explainIncomplete(e.Value, p, result)), IsPending: pending.Problem != "",
+			AwaitsConfirmation: p.IsSeparate() && c.AwaitsAnnouncement(stack, p, now.Wall),
+			KeepsCopy:          p.InPlace && len(restore.Parts[0].HostPaths) == len(p.Volumes), Default: p.Policy.Default, TooLarge: p.TooLarge,
 			Damage: workflow.DamageOf(v, stack, p),
 		})
 	}
@@ -173,7 +183,8 @@ func Notices(v *state.View, now plan.Now) (notices []api.Notice) {
 		notices = append(notices, exposureNotices(c, m)...)
 		notices = append(notices, contentNotices(c, m, now.Wall)...)
 		notices = append(notices, doubtNotices(e.Value, stack, service)...)
-		notices = append(notices, incompleteNotices(e.Value, c, m)...)
+		notices = append(notices, incompleteNotices(e.Value, c, m, now.Wall)...)
+		notices = append(notices, firstStopNotice(e.Value, m, now)...)
 	}
 	for stack, e := range volumes.FailedRollbacks.All(v) {
 		if workflow.IsRolledBack(v, &e.Value) {
@@ -190,7 +201,7 @@ func Notices(v *state.View, now plan.Now) (notices []api.Notice) {
 		}
 	}
 	return slices.Concat(BlockedUpdates(v), notices, strandedNotices(v), StuckNotices(v, now), retiredNotices(v),
-		failedRestores(v, now), lapseNotices(v, now), waitingNotices(c))
+		failedRestores(v, now), lapseNotices(v, now), waitingNotices(c), stateKeyNotices(v))
 }
 
 // BlockedUpdates reports the updates that wait for a snapshot of data on a lost node.

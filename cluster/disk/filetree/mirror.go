@@ -24,7 +24,11 @@ import (
 type Mirror struct {
 	// Skip, if set, reports whether to leave out a path, which is relative to the root.
 	Skip func(name string) bool
+	// Progress, if set, is called concurrently for each entry, and with the size of each block that was compared.
+	Progress func(bytes int64)
 
+	// partial has the entries to copy, by the name of a directory that is not copied whole.
+	partial map[string][]string
 	// copied has, by the hash of its path, the version of each settled file that the copy has.
 	copied   map[uint64]uint64
 	unsynced []string // at most maxUnsynced
@@ -44,12 +48,29 @@ type mirroring struct {
 	root string // of the copy
 }
 
+// Restrict limits the copy to some paths, of which none is below another. No pass reads the directories around them.
+func (m *Mirror) Restrict(roots []string) {
+	m.partial = map[string][]string{".": nil}
+	for _, name := range roots {
+		for ; name != "."; name = path.Dir(name) {
+			m.partial[path.Dir(name)] = append(m.partial[path.Dir(name)], path.Base(name))
+		}
+	}
+	for dir, names := range m.partial {
+		m.partial[dir] = slices.Compact(slices.Sorted(slices.Values(names)))
+	}
+	for _, root := range roots {
+		delete(m.partial, root)
+	}
+}
+
 // Update makes the tree at dst equal to that at src. Nothing else may write to dst.
 func (m *Mirror) Update(ctx context.Context, src, dst string, pass Pass) error {
 	if m.copied == nil {
 		m.copied = map[uint64]uint64{}
 	}
 	m.links = map[inode]string{}
+	m.content.Progress = m.Progress
 	p := mirroring{m, pass, dst}
 	return p.copyEntry(ctx, src, ".")
 }
@@ -86,6 +107,9 @@ func (p mirroring) copyEntry(ctx context.Context, src, name string) error {
 	var st, old unix.Stat_t
 	if err := cmp.Or(ctx.Err(), unix.Lstat(src, &st)); err != nil {
 		return err
+	}
+	if p.Progress != nil {
+		p.Progress(0)
 	}
 	dst, kind := filepath.Join(p.root, name), st.Mode&unix.S_IFMT
 	exists := unix.Lstat(dst, &old) == nil
@@ -168,7 +192,7 @@ func (p mirroring) copyDir(ctx context.Context, src, name string, st *unix.Stat_
 		return err
 	}
 	defer dir.Close()
-	children, err := dir.Readdirnames(-1)
+	children, err := p.entriesOf(dir, name)
 	if err != nil {
 		return err
 	}
@@ -185,6 +209,16 @@ func (p mirroring) copyDir(ctx context.Context, src, name string, st *unix.Stat_
 		}
 	}
 	return nil
+}
+
+func (m *Mirror) entriesOf(dir *os.File, name string) ([]string, error) {
+	chosen, isPartial := m.partial[name]
+	if !isPartial {
+		return dir.Readdirnames(-1)
+	}
+	return slices.DeleteFunc(slices.Clone(chosen), func(child string) bool {
+		return errors.Is(unix.Fstatat(int(dir.Fd()), child, new(unix.Stat_t), unix.AT_SYMLINK_NOFOLLOW), unix.ENOENT)
+	}), nil
 }
 
 // keepOnly creates a directory, or removes its entries that are not among the sorted names.

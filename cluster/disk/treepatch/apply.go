@@ -23,6 +23,9 @@ type change struct {
 // Apply makes some paths of the live tree equal to the source, and does not flush them. It can be repeated after an
 // interruption at any point. It continues after an error, and returns the first one.
 func (p *Patch) Apply(ctx context.Context, paths []string) error {
+	if err := p.applyMoves(ctx); err != nil {
+		return err
+	}
 	changes, links, failure := p.listChanges(ctx, paths)
 	if failure != nil {
 		return failure

@@ -28,12 +28,15 @@ type Patch struct {
 	Source, Live string
 	// Skip reports whether a relative path other than the root is left alone.
 	Skip func(name string) bool
+	// Scope is nil if the source is complete.
+	Scope *Scope
 	// ConsumesSource allows hard links from Live to Source, which must then be deleted before Live is used.
 	ConsumesSource bool
 	// Progress is called concurrently with the amount of work done, in bytes. It may be nil.
 	Progress func(bytes int64)
 
 	content filecopy.Copier
+	roles   map[string]scopeRole
 }
 
 // Diff is the result of a comparison.
@@ -108,7 +111,7 @@ func (p *Patch) children(name string, dirs ...*entry) (all []string, err error) 
 		}
 	}
 	slices.Sort(all)
-	return slices.DeleteFunc(slices.Compact(all), p.Skip), nil
+	return slices.DeleteFunc(slices.Compact(all), p.skips), nil
 }
 
 // entrySize is the progress that each entry counts for, so that a tree of empty files does not seem to hang.
@@ -138,7 +141,8 @@ func (p *Patch) Compare(ctx context.Context, earlier Diff) (diff Diff, err error
 			return nil
 		}
 		isSettled := !wasDifferent[name] && time.Unix(have.Ctim.Unix()).Before(earlier.Settled)
-		if !hasSameMetadata(want, have) || !isSettled && !p.hasSameContent(ctx, want, have) {
+		isLeftAlone := want.kind() == 0 && p.roleOf(name) == passage
+		if !isLeftAlone && (!hasSameMetadata(want, have) || !isSettled && !p.hasSameContent(ctx, want, have)) {
 			diff.Paths = append(diff.Paths, name)
 			diff.SourceBytes += spaceOf(want.Blocks, want.Size)
 			diff.LiveBytes += spaceOf(have.Blocks, have.Size)

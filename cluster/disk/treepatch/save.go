@@ -13,8 +13,8 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/disk/filecopy"
 )
 
-// Save makes a complete copy of the live tree at a new path, and does not flush it. Files other than the differing ones
-// are hard links into the source where that is possible, so nothing may write to the copy.
+// Save makes a complete copy of the live tree, as far as it is in the scope, at a new path, and does not flush it. Files
+// other than the differing ones are hard links into the source where that is possible, so nothing may write to the copy.
 func (p *Patch) Save(ctx context.Context, differing []string, to string) error {
 	differs := setOf(differing)
 	links := map[inode]string{}

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"sync"
 	"syscall"
+	"time"
 
 	"github.com/containerd/containerd/v2/core/mount"
 	"github.com/containerd/containerd/v2/core/snapshots"
@@ -83,25 +84,12 @@ func (r *Runtime) mountVolumes(ctx context.Context, spec *runtime.ContainerSpec)
 		if err != nil {
 			return done, fmt.Errorf("mount %s at %s: %w", m.From.Device, m.Target, err)
 		}
-		mounted := make(chan error, 1)
-		go func() {
-			mounted <- mount.All([]mount.Mount{{Type: m.From.Type, Source: m.From.Device, Options: m.From.Options}}, dir)
-		}()
-		select {
-		case err = <-mounted:
+		isDone, err := r.mountInTime(ctx, *m.From, dir)
+		if isDone {
 			dirs = append(dirs, dir)
-		case <-ctx.Done(): // an unresponsive file server blocks mount(2), which cannot be canceled
-			go func() {
-				mountErr := <-mounted
-				unmountErr := unmount(dir)
-				if err := errors.Join(mountErr, unmountErr); err != nil {
-					r.o.Logger.Debug("canceled mount failed", "container", spec.ID, "err", mountError(err, m.From.Type))
-				}
-			}()
-			err = ctx.Err()
 		}
 		if err != nil {
-			return done, fmt.Errorf("mount %s at %s: %w", m.From.Device, m.Target, mountError(err, m.From.Type))
+			return done, fmt.Errorf("mount %s at %s: %w", m.From.Device, m.Target, err)
 		}
 		if m.Source, err = inside(dir, m.Source); err != nil {
 			return done, fmt.Errorf("mount %s at %s: %w", m.From.Device, m.Target, err)
@@ -192,6 +180,42 @@ func mountError(err error, kind string) error {
 		return fmt.Errorf("%w: the kernel rejected the mount options; check `o:` in driver_opts", errno)
 	}
 	return errno
+}
+
+// mountInTime reports whether the attempt has ended. Otherwise it removes dir once it has.
+func (r *Runtime) mountInTime(ctx context.Context, from runtime.FileSystem, dir string) (isDone bool, err error) {
+	mounted := make(chan error, 1)
+	go func() {
+		mounted <- mount.All([]mount.Mount{{Type: from.Type, Source: from.Device, Options: from.Options}}, dir)
+	}()
+	select {
+	case err = <-mounted:
+		return true, mountError(err, from.Type)
+	case <-ctx.Done(): // an unresponsive file server blocks mount(2), which cannot be canceled
+		go func() {
+			mountErr := <-mounted
+			unmountErr := unmount(dir)
+			if err := errors.Join(mountErr, unmountErr); err != nil {
+				r.o.Logger.Debug("canceled mount failed", "err", mountError(err, from.Type))
+			}
+		}()
+		return false, ctx.Err()
+	}
+}
+
+// Mount implements [runtime.Mounter].
+func (r *Runtime) Mount(ctx context.Context, from runtime.FileSystem, dir string) (func() error, error) {
+	const timeout = time.Minute
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	_ = unix.Unmount(dir, unix.MNT_DETACH) // usually nothing is there
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return nil, err
+	}
+	if _, err := r.mountInTime(ctx, from, dir); err != nil {
+		return nil, fmt.Errorf("mount %s: %w", from.Device, err)
+	}
+	return func() error { return unmount(dir) }, nil
 }
 
 // withImage mounts an image read-only while fn runs.

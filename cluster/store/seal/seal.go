@@ -127,6 +127,15 @@ func makeKey(path string) (*Key, error) {
 	return k, nil
 }
 
+// NewKeyFile returns the content of a key file, as age-keygen writes one, and its public key.
+func NewKeyFile() (text, public string, err error) {
+	k, err := NewKey()
+	if err != nil {
+		return "", "", err
+	}
+	return k.identity.String() + "\n", k.Public(), nil
+}
+
 // Public is the half of the key that others seal to: state.Node.SealKey.
 func (k *Key) Public() string { return k.identity.Recipient().String() }
 

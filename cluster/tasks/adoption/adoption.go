@@ -70,6 +70,12 @@ func (h handlers) nodeLayout(ctx context.Context, v *state.View, stack string) (
 		out.Stacks = locateStacks(v)
 	}
 	describeData(v, stack, &out)
+	if stack != "" && h.Worker != nil {
+		for _, l := range h.Worker.LayersOf(ctx, stack) {
+			out.Layers = append(out.Layers,
+				api.LayerLayout{Container: state.ServiceKey(stack, l.Container), Dir: l.Dir, Created: l.Created, Started: l.Started})
+		}
+	}
 	err := h.describeWrites(ctx, v, stack, &out)
 	return out, err
 }

@@ -59,6 +59,9 @@ type DataKeeper interface {
 	HasData(ctx context.Context, dir string, started time.Time) bool
 	// FreeSpace makes room for an image on the disk of dir, and reports whether it deleted anything.
 	FreeSpace(ctx context.Context, dir string) bool
+	// Observe returns [state.Report.CopyTime] and [state.Report.HasUsedDatabase] of a task, and whether the second may
+	// change without another event. It does not block.
+	Observe(task string) (copyTime time.Duration, hasUsedDatabase, isWatching bool)
 	// UnreportedCheckpoints returns checkpoints such as those that were taken without a leader. They go before the
 	// reports of tasks, because the advice on a failed task depends on them.
 	UnreportedCheckpoints() []state.Item

@@ -65,7 +65,34 @@ func kindOfDisk(mountPoint string) string {
 	return diskOther
 }
 
-// makesMount reports whether a container itself mounts the FUSE file system that was last at one of its host paths, as
+// ownMountSuffix names the record of an empty directory on which a container that may mount has started. It has the
+// mount point of that directory's disk, and the boot.
+const ownMountSuffix = ".own"
+
+func mayMount(c *manifest.Container, m manifest.Mount) bool {
+	isPrivileged := c.Privileged || slices.Contains(c.CapAdd, "SYS_ADMIN") || slices.Contains(c.CapAdd, "ALL")
+	return m.Kind == manifest.MountBind && m.IsShared() && isPrivileged
+}
+
+// noteMountPoint records that a file system which appears at a host path will be the container's own. One that is there
+// after a boot is the host's.
+func (j *Job) noteMountPoint(c *manifest.Container, m manifest.Mount, real string) {
+	if !mayMount(c, m) {
+		return
+	}
+	record := j.DiskRecord(m.Source) + ownMountSuffix
+	_, recordedBoot := readDiskRecord(record)
+	boot, _ := os.ReadFile("/proc/sys/kernel/random/boot_id") // Linux always has it
+	switch disk := fileinfo.MountPoint(real); {
+	case disk != real && isVacant(real):
+		_ = os.MkdirAll(filepath.Dir(record), 0o700) // a full disk must not keep the task from starting
+		_ = renameio.WriteFile(record, []byte(disk+"\x00"+string(boot)), 0o600)
+	case disk != real || recordedBoot != string(boot):
+		_ = os.Remove(record)
+	}
+}
+
+// makesMount reports whether a container itself mounts the file system that was last at one of its host paths, as
 // rclone does. It would wait for that in vain.
 func (j *Job) makesMount(c *manifest.Container, m manifest.Mount) bool {
 	if m.Kind != manifest.MountBind || !m.IsShared() {
@@ -73,6 +100,9 @@ func (j *Job) makesMount(c *manifest.Container, m manifest.Mount) bool {
 	}
 	mountPoint, kind := readDiskRecord(j.DiskRecord(m.Source))
 	real, _ := ResolveLinks(m.Source) // resolveMount reports an error
+	if disk, _ := readDiskRecord(j.DiskRecord(m.Source) + ownMountSuffix); mayMount(c, m) && disk == fileinfo.MountPoint(real) {
+		return true
+	}
 	hasDevice := slices.ContainsFunc(c.Devices, func(d manifest.Device) bool { return d.Source == "/dev/fuse" })
 	return mountPoint == real && (kind == diskFUSE || kind == "" && hasDevice)
 }

@@ -194,6 +194,7 @@ func (j *Job) resolveMount(ctx context.Context, c *manifest.Container, m manifes
 				return h, err
 			}
 		}
+		j.noteMountPoint(c, m, h.Source)
 		if err := j.AwaitReadOnlyPath(m, h.Source); err != nil {
 			return h, err
 		}

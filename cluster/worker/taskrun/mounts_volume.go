@@ -65,11 +65,10 @@ func (j *Job) resolveVolume(
 	// Never filled from the image, because file servers seldom let root change owners.
 	case kind != "" && kind != "none":
 		runtime.BeginCall(ctx, catalog.TaskPreparing, "looking up the server of volume %s", v.Name)
-		opts, err := resolveServerOption(ctx, withServer(kind, v.Options["device"], nonEmpty(opts)))
-		if err != nil {
-			return h, fmt.Errorf("volume %s: %w", v.Name, err)
-		}
-		h.From, h.Source = &runtime.FileSystem{Type: kind, Device: v.Options["device"], Options: opts}, m.Subpath
+		var err error
+		h.From, err = FileSystemOf(ctx, v)
+		h.Source = m.Subpath
+		return h, err
 	default:
 		// The host's files must not depend on the validation of the log's content alone.
 		if !volume.ValidName(m.Source) {
@@ -95,6 +94,16 @@ func (j *Job) resolveVolume(
 		return h, err
 	}
 	return h, nil
+}
+
+// FileSystemOf returns what to mount for a volume with a type of its own.
+func FileSystemOf(ctx context.Context, v manifest.Volume) (*runtime.FileSystem, error) {
+	kind, device := v.Options["type"], v.Options["device"]
+	opts, err := resolveServerOption(ctx, withServer(kind, device, nonEmpty(strings.Split(v.Options["o"], ","))))
+	if err != nil {
+		return nil, fmt.Errorf("volume %s: %w", v.Name, err)
+	}
+	return &runtime.FileSystem{Type: kind, Device: device, Options: opts}, nil
 }
 
 // resolveTimeout limits the lookup of a file server's name.

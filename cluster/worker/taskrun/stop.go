@@ -128,6 +128,9 @@ func (j *Job) remove(ctx context.Context) error {
 	if err := j.settleWorkCopies(ctx, false); err != nil { // the next start or sweep tries again
 		j.log.Warn("failed to update written repository files", "task", j.Task.ID, "err", err)
 	}
+	if err := j.keepImageScratch(ctx); err != nil { // it is scratch space, so this must not keep the task
+		j.log.Warn("failed to set aside the image's volumes", "task", j.Task.ID, "err", err)
+	}
 	return j.removeFiles(ctx)
 }
 

@@ -135,7 +135,7 @@ func (e *Ejection) checkCommit(ctx context.Context, l *leaving) error {
 }
 
 func (e *Ejection) findRisks(ctx context.Context, l *leaving) []string {
-	risks := slices.Clone(l.Risks)
+	risks := slices.Concat(l.Risks, layerRisks(l.Layout))
 	for _, other := range state.Keys(l.Shared) {
 		if !slices.Contains(e.Projects, other) {
 			risks = append(risks, fmt.Sprintf("stack %s shares %s with %s; eject them together", l.name, l.Shared[other], other))

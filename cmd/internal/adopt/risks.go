@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -55,8 +56,30 @@ func (l Leftover) String() string {
 	return size + " in " + dirs
 }
 
-// risk is empty if the files look generated.
-func (l Leftover) risk() string {
+// risk is empty if the files of Docker's container look generated.
+func (l Leftover) risk() string { return l.describeRisk("docker cp") }
+
+// layerRisks applies the same rule to the containers of a stack that leaves gitopsd.
+func layerRisks(layout api.Layout) (risks []string) {
+	for _, layer := range layout.Layers {
+		var diff strings.Builder
+		_ = fs.WalkDir(os.DirFS(layer.Dir), ".", func(name string, entry fs.DirEntry, err error) error { // it may be running
+			if err == nil && entry.Type().IsRegular() {
+				diff.WriteString("C /" + name + "\n")
+			}
+			return nil
+		})
+		c := container{Name: layer.Container, Created: layer.Created}
+		c.State.StartedAt = layer.Started
+		found := summarizeLayer(c, diff.String(), func(name string) (fs.FileInfo, error) { return os.Lstat(layer.Dir + name) })
+		if risk := found.describeRisk("gitopsctl cp"); risk != "" {
+			risks = append(risks, risk)
+		}
+	}
+	return risks
+}
+
+func (l Leftover) describeRisk(copyCommand string) string {
 	if l.lateFile == "" && l.Bytes < maxGenerated {
 		return ""
 	}
@@ -65,7 +88,7 @@ func (l Leftover) risk() string {
 		example = ", such as " + l.lateFile
 	}
 	return fmt.Sprintf("container %s has files outside its mounts, which would be left behind: %s%s; "+
-		"save them with `docker cp`, and mount a volume there", l.Container, l, example)
+		"save them with `%s`, and mount a volume there", l.Container, l, example, copyCommand)
 }
 
 // summarizeLayer reads the output of `docker diff`. It counts a file that stat cannot find without a size.

@@ -149,6 +149,7 @@ func (a *Adoption) checkWayBack(ctx context.Context, j *journal, back []transfer
 			return fmt.Errorf("volume %s is on another node; move it here with `gitopsctl volume move`", m.layout.Elsewhere[0])
 		}
 		differences = append(differences, j.Shapes[stack].changes(stack, m.layout)...)
+		differences = append(differences, layerRisks(m.layout)...)
 	}
 	if err := checkReplaceable(back); err != nil {
 		return err

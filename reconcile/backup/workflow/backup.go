@@ -74,6 +74,11 @@ func describeOmissions(v *state.View, name string, part volumes.Part) string {
 	for _, p := range c.Candidates(m) {
 		explained = append(explained, p.Volumes...)
 	}
+	for _, mount := range coverage.MountsOf(spec) {
+		if len(spec.Backup.Dump) == 0 && rel.Stack.CanSaveShared(mount) { // by this service or another
+			explained = append(explained, state.Volume{Kind: mount.Kind, Name: mount.Source})
+		}
+	}
 	for _, e := range v.Volumes.All() {
 		isSystem := spec.Backup.MaxSize > 0 && e.Value.Kind == manifest.MountBind && volumes.IsUnsavedPath(e.Value.Name)
 		if isSystem || m.Writes(e.Value) && c.IsSavedByOther(m, e.Value) {
@@ -92,10 +97,15 @@ func describeOmissions(v *state.View, name string, part volumes.Part) string {
 }
 
 // CreateBackups queues the backups of parts, and then those of the cluster state, which the leader takes. Replicas stop
-// one at a time, and services with the default policy together. base supplies the ID prefix, stack and trigger.
-func CreateBackups(base volumes.Operation, parts []volumes.Part, leader string, now plan.Now) (item state.Item) {
-	var groups [][]volumes.Part
+// one at a time, and services with the default policy together. Separate parts come last. base supplies the ID prefix,
+// stack and trigger.
+func CreateBackups(base volumes.Operation, parts []volumes.Part, leader string, now plan.Now) state.Item {
+	var groups, separate [][]volumes.Part
 	for _, p := range parts {
+		if p.IsSeparate() {
+			separate = append(separate, []volumes.Part{p})
+			continue
+		}
 		if at := slices.IndexFunc(groups, p.Joins); at >= 0 {
 			groups[at] = append(groups[at], p)
 		} else {
@@ -107,6 +117,11 @@ func CreateBackups(base volumes.Operation, parts []volumes.Part, leader string, 
 			groups = append(groups, []volumes.Part{statePart(p, leader)})
 		}
 	}
+	return createOperations(base, append(groups, separate...), now)
+}
+
+// createOperations queues a backup for each group of parts.
+func createOperations(base volumes.Operation, groups [][]volumes.Part, now plan.Now) (item state.Item) {
 	for i, group := range groups {
 		op := base
 		op.ID, op.Kind, op.Parts = fmt.Sprintf("%s-%02d", base.ID, i+1), volumes.Backup, group
@@ -161,7 +176,7 @@ func (p *planner) startScheduled(name string) {
 		var item state.Item
 		isRunning := func(op *volumes.Operation) bool {
 			hasService := slices.ContainsFunc(op.Parts, func(part volumes.Part) bool { return part.Service == service })
-			return op.Kind == volumes.Backup && !op.IsDecided() && hasService
+			return op.Kind == volumes.Backup && !op.IsDecided() && hasService && !op.IsSeparateBackup()
 		}
 		switch next := h.Next(p.now, h.Tick); {
 		case !known || h.Cron != spec.Backup.Cron || h.TimeZone != spec.Backup.TimeZone:
@@ -178,6 +193,10 @@ func (p *planner) startScheduled(name string) {
 			parts := slices.DeleteFunc(p.coverage.Candidates(m), func(part volumes.Part) bool {
 				return isScaledAway(p.v, key, spec, part)
 			})
+			hasData := len(parts) > 0
+			if parts = p.withoutOpenUploads(name, parts); hasData && len(parts) == 0 {
+				h.Since = wall // nothing is overdue, and another notice says what is pending
+			}
 			if volumes.IsPlainDefault(spec.Backup) {
 				if p.coverage.HasNothingToSave(m) {
 					h.Since = wall // nothing is overdue
@@ -190,7 +209,7 @@ func (p *planner) startScheduled(name string) {
 			if p.awaitsJob(name, parts) {
 				continue
 			}
-			if item = CreateBackups(p.newBackup(name, volumes.Scheduled, key), parts, p.self, p.now); len(item) == 0 {
+			if item = CreateBackups(p.newBackup(name, volumes.Scheduled, key), parts, p.self, p.now); !hasData {
 				h.Results = map[string]volumes.BackupResult{"": {Error: "the service has no volume that can be backed up"}}
 			}
 		}
@@ -224,7 +243,9 @@ func (p *planner) startBeforeUpdate(name string) {
 		return
 	}
 	op := p.newBackup(name, volumes.Update, name)
-	op.Parts = slices.DeleteFunc(coverage.PartsOf(p.v, name), func(part volumes.Part) bool { return !part.Policy.BeforeUpdate })
+	op.Parts = slices.DeleteFunc(coverage.PartsOf(p.v, name), func(part volumes.Part) bool {
+		return !part.Policy.BeforeUpdate || part.IsSeparate()
+	})
 	if len(op.Parts) == 0 || p.isUpdatedByRestore(name) || p.v.IsEjected(name) {
 		p.items = append(p.items, state.Item{state.UpdateGates.Set(name, gate)})
 		return
@@ -311,7 +332,7 @@ func (p *planner) collectRecords() {
 	}
 	exists := func(stack, _ string) bool { return p.v.Stacks.Ref(stack) != nil }
 	collect(volumes.RollbackPoints.Key(""), exists)
-	collect(coverage.Sizes.Key(""), func(node, rest string) bool { return p.v.Volumes.Has(node + "/" + rest) })
+	collect(coverage.Sizes.Key(""), func(node, rest string) bool { return p.coverage.IsMeasured(node + "/" + rest) })
 	collect(volumes.FailedRollbacks.Key(""), func(stack, _ string) bool {
 		e, ok := volumes.FailedRollbacks.Get(p.v, stack)
 		return ok && IsRolledBack(p.v, &e.Value)

@@ -23,7 +23,11 @@ func recordContent(v *state.View, op *volumes.Operation) (item state.Item) {
 			continue
 		}
 		for _, vol := range part.Volumes {
-			e, _ := coverage.Sizes.Get(v, volumes.Key(vol))
+			key := coverage.SizeKey(part, vol)
+			e, _ := coverage.Sizes.Get(v, key)
+			if part.IsSeparate() && vol == part.Volumes[0] {
+				e.Value = withFinishedUpload(v, op, e.Value)
+			}
 			saved := &e.Value.Saved
 			saved.Gaps = part.LeftOut[vol.Name]
 			if part.Snapshot.Suspect == "" {
@@ -35,10 +39,10 @@ func recordContent(v *state.View, op *volumes.Operation) (item state.Item) {
 			} else {
 				saved.Emptied = cmp.Or(saved.Emptied, part.Snapshot.Time)
 			}
-			if !seen[volumes.Key(vol)] {
-				item = append(item, coverage.Sizes.Set(volumes.Key(vol), e.Value))
+			if !seen[key] {
+				item = append(item, coverage.Sizes.Set(key, e.Value))
 			}
-			seen[volumes.Key(vol)] = true
+			seen[key] = true
 		}
 	}
 	return item

@@ -50,7 +50,8 @@ func (p *planner) planUndo(op volumes.Operation, e state.Entry[state.Undo]) stat
 			op.Parts = append(op.Parts, checkpoint.CopyPart(p.v, &c))
 		}
 	}
-	if !undo.WithDatabases && len(migration.SoleDatabases(p.v, &task.Value)) > 0 { // its node only gives the proof
+	hasNoOwnCopy := len(migration.SoleDatabases(p.v, &task.Value)) > 0 || len(op.Parts) == 0 && migration.IsWatched(p.v, &task.Value)
+	if !undo.WithDatabases && hasNoOwnCopy { // its node only gives the proof
 		op.Parts = []volumes.Part{{Node: task.Value.Node, Copy: op.ID, Snapshot: volumes.PartSnapshot{ReplacesNothing: true}}}
 	}
 	if len(op.Parts) == 0 {
@@ -72,6 +73,16 @@ func (p *planner) checkUndo(op *volumes.Operation) string {
 		return "another operation is using its data"
 	}
 	return ""
+}
+
+// awaitsUndoNode reports whether an automatic restore outlasts the absence of its node, which continues it when it is
+// back. It gives way to a restore on another node.
+func (p *planner) awaitsUndoNode(op *volumes.Operation) bool {
+	isRecovery := func(e state.Entry[volumes.Operation]) bool {
+		return e.Value.Stack == op.Stack && len(e.Value.Lost) > 0 && !e.Value.IsDecided()
+	}
+	hasBegun := op.Undoes != "" && op.Phase != volumes.Queued
+	return hasBegun && p.v.Nodes.Has(op.Parts[0].Node) && !slices.ContainsFunc(p.all, isRecovery)
 }
 
 // recordUndo answers the request of a decided operation.

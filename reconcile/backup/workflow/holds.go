@@ -49,6 +49,9 @@ func holdsOf(v *state.View, op *volumes.Operation) map[string]state.Hold {
 			for _, key := range coverage.UsersIn(v, op, part, vol) {
 				stack, service, _ := strings.Cut(key, "/")
 				target := state.HoldTarget{Service: service, Node: vol.Node}
+				if part.IsShared {
+					target.Node = ""
+				}
 				if service == vol.Service { // with volumes_from, every slot mounts it
 					target.Slot = vol.Slot
 				}

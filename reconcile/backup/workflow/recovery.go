@@ -86,7 +86,9 @@ func recoveryRules(v *state.View, stack string) (group func(state.Volume) []stat
 	for name := range v.Stacks.All() {
 		candidates = append(candidates, c.StackCandidates(name)...)
 		if name == stack {
-			own = coverage.WithoutTooLarge(c.PartsOf(name))
+			own = slices.DeleteFunc(coverage.WithoutTooLarge(c.PartsOf(name)), func(p volumes.Part) bool {
+				return p.IsSeparate() && !c.HasSnapshot(name, p)
+			})
 		} else {
 			parts := coverage.WithoutTooLarge(c.PartsOf(name))
 			others = append(others, slices.DeleteFunc(parts, func(p volumes.Part) bool { return !p.NeedsSizes() })...)

@@ -17,12 +17,21 @@ import (
 // PlanRehearsal returns the verification that restores snapshots into scratch volumes.
 func PlanRehearsal(v *state.View, stack string, in volumes.Rehearsal) (volumes.Operation, error) {
 	parts, err := SelectParts(v, stack, in.SnapshotSelection)
+	p := planner{v: v, coverage: coverage.New(v)}
+	if others := slices.DeleteFunc(slices.Clone(parts), func(part volumes.Part) bool { return p.isLibrary(stack, part) }); len(others) > 0 {
+		parts = others
+	}
 	for i := range parts {
 		if len(in.Command) > 0 {
 			parts[i].Policy.Verify = &manifest.BackupVerify{Command: in.Command}
 		}
 	}
 	return volumes.Operation{Kind: volumes.Verify, Rehearse: true, Trigger: volumes.Manual, Stack: stack, Parts: parts}, err
+}
+
+// isLibrary reports whether a part is separate and has no database. A rehearsal would download it for nothing.
+func (p *planner) isLibrary(stack string, part volumes.Part) bool {
+	return part.IsSeparate() && p.coverage.UploadOf(stack, part).DatabaseBytes == 0
 }
 
 // startRehearsals handles each tick of a verify schedule once. It rehearses the last successful backup
@@ -55,7 +64,7 @@ func (p *planner) startRehearsals(name string) {
 		case p.latest(name, volumes.Scheduled, isRunning) == nil:
 			for _, part := range p.coverage.ServiceParts(m) {
 				part.Snapshot.ID = h.ResultIn(part.Policy.Repository, part.Replica).Snapshot
-				if part.Snapshot.ID != "" && !isScaledAway(p.v, key, spec, part) {
+				if part.Snapshot.ID != "" && !isScaledAway(p.v, key, spec, part) && !p.isLibrary(name, part) {
 					op := p.newBackup(name, volumes.Scheduled, "verify/"+key+"/"+part.Node+"/"+part.Replica)
 					op.Kind, op.Rehearse, op.Parts = volumes.Verify, true, []volumes.Part{part}
 					item = append(item, volumes.CreateOperation(op, p.now))

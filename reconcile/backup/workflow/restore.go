@@ -45,6 +45,22 @@ func SelectParts(v *state.View, stack string, selection volumes.SnapshotSelectio
 	return coverage.WithoutDuplicates(parts), nil
 }
 
+// KeepHostPaths makes the restore of a dump copy the host paths into which it is loaded.
+func KeepHostPaths(v *state.View, op *volumes.Operation) {
+	for i := range op.Parts {
+		part := &op.Parts[i]
+		if !part.InPlace || op.Kind != volumes.Restore || v.Format < state.LargeDataFormat {
+			continue
+		}
+		part.HostPaths = map[string]string{}
+		for _, vol := range part.Volumes {
+			if host := coverage.HostPathOf(v, vol); host != "" && !volumes.IsUnsavedPath(host) && !coverage.IsOnlyRead(v, vol) {
+				part.HostPaths[vol.Name] = host
+			}
+		}
+	}
+}
+
 // IsRolledBack reports whether the stack is pinned to the operation's revision, with the digests that it had. An earlier
 // rollback to it that has failed does not count.
 func IsRolledBack(v *state.View, op *volumes.Operation) bool {
@@ -213,7 +229,7 @@ func renewIdentities(v *state.View, op *volumes.Operation) (item state.Item) {
 				}
 			}
 		}
-		if !part.InPlace {
+		if !part.InPlace && !part.IsShared {
 			item = append(item, expectData(v, part.Volumes)...)
 		}
 	}

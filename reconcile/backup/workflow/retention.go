@@ -42,6 +42,40 @@ func Expired(all []volumes.Snapshot, latest volumes.Snapshot, policy manifest.Ba
 	return ids
 }
 
+// Temporary returns the IDs of the snapshots of a replica that only prepared a stop. Those include a live upload that
+// its operation had to finish in one.
+func Temporary(all []volumes.Snapshot, latest volumes.Snapshot) (ids []string) {
+	isFinished := map[string]bool{}
+	_, isSeparate := volumes.SplitReplica(latest.Replica)
+	for _, s := range slices.Backward(all) {
+		if !IsSameReplica(s, latest) {
+			continue
+		}
+		if s.Trigger == Preupload || isSeparate && isFinished[s.Operation] {
+			ids = append(ids, s.ID)
+		} else {
+			isFinished[s.Operation] = true
+		}
+	}
+	slices.Reverse(ids)
+	return ids
+}
+
+// EstimateStored returns the space that the snapshots of a replica take: all of the oldest, and what the others added.
+func EstimateStored(all []volumes.Snapshot, latest volumes.Snapshot) (bytes int64) {
+	isFirst := true
+	for _, s := range all {
+		switch {
+		case !IsSameReplica(s, latest):
+		case isFirst:
+			bytes, isFirst = s.Bytes, false
+		default:
+			bytes += s.Added
+		}
+	}
+	return bytes
+}
+
 // NeededSnapshots returns the IDs of the snapshots that retention must keep regardless of its
 // rules: those that a rollback to the last deployed revision restores, and those that operations wait to use.
 func NeededSnapshots(v *state.View) (ids []string) {
@@ -103,7 +137,11 @@ func (p *planner) recordRetention(op *volumes.Operation, failure string) state.I
 	if !op.IsApplyingRetention() || op.Trigger == volumes.Prune {
 		return nil
 	}
-	return p.updateResults(op, func(_ *volumes.BackupHistory, r *volumes.BackupResult, _ volumes.Part) { r.RetentionError = failure })
+	item := p.updateResults(op, func(_ *volumes.BackupHistory, r *volumes.BackupResult, _ volumes.Part) { r.RetentionError = failure })
+	if stored := op.Parts[0].Snapshot.Stored; stored > 0 && p.coverage.LastSize(op.Stack, op.Parts[0], op.Parts[0].Volumes[0]).Upload != nil {
+		item = append(item, p.updateUpload(op, func(upload *coverage.Upload) { upload.Stored = stored })...)
+	}
+	return item
 }
 
 // IsSameReplica reports whether two snapshots belong to the same replica of a service in one cluster.

@@ -42,10 +42,10 @@ func (p *planner) renewStateBackups(done *volumes.Operation) (item state.Item) {
 // a rebuild knows all that the series has saved.
 func (p *planner) followWithState(done *volumes.Operation) state.Item {
 	policy := done.Parts[0].Policy
-	repository, exists := volumes.Repositories.Get(p.v, policy.Repository)
+	_, exists := volumes.Repositories.Get(p.v, policy.Repository)
 	isUnrestricted := func(part volumes.Part) bool { return !IsOnRestrictedWorker(p.v, part) }
 	isRented := !policy.Default && !slices.ContainsFunc(done.Parts, isUnrestricted)
-	isWanted := exists && (policy.ClusterState || repository.Value.StateRecipient != "" && !isRented)
+	isWanted := exists && (policy.ClusterState || RecipientOf(p.v, policy.Repository) != "" && !isRented)
 	isOnlyFailure := done.Error != "" && done.Trigger == volumes.Manual
 	if !isWanted || isOnlyFailure || !done.LeavesStateToSeries() || done.Parts[0].Replica == volumes.ClusterState {
 		return nil
@@ -53,7 +53,7 @@ func (p *planner) followWithState(done *volumes.Operation) state.Item {
 	for i := range p.all {
 		next := &p.all[i].Value
 		isSameSeries := next.LeavesStateToSeries() && next.Parts[0].Policy.Repository == policy.Repository
-		if isSameSeries && next.ID != done.ID && !next.IsDecided() {
+		if isSameSeries && next.ID != done.ID && !next.IsDecided() && !next.IsSeparateBackup() {
 			return nil
 		}
 	}

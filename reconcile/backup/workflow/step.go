@@ -52,6 +52,7 @@ func Step(v *state.View, now plan.Now, leader string, stacks []string) (items []
 	}
 	for _, stack := range stacks {
 		p.startScheduled(stack)
+		p.repeatMissed(stack)
 		p.startRehearsals(stack)
 		p.startBeforeUpdate(stack)
 		p.inheritResults(stack)
@@ -85,6 +86,9 @@ func (p *planner) advance(e state.Entry[volumes.Operation], position int) {
 		coverage.FollowVolumes(p.v, op.Parts)
 	}
 	item, reassigned := p.reassignStateBackup(&op)
+	if reports, isRequeued := p.requeueIfDisturbed(&op); isRequeued {
+		item, reassigned = reports, true
+	}
 	yielded := p.yield(&op) || endIfAbandoned(&op)
 	failure := p.findFailure(&op)
 	if failure == "" && !reassigned && !yielded && p.isPhaseComplete(&op, position) {
@@ -99,6 +103,9 @@ func (p *planner) advance(e state.Entry[volumes.Operation], position int) {
 	if op.Phase != e.Value.Phase || reassigned {
 		op.Since = p.now.Log
 	}
+	if op.IsSeparateBackup() && op.Phase == volumes.Stopping { // those after it in this step must wait
+		p.all[position].Value = op
+	}
 	if item = append(item, syncHolds(p.v, &op)...); len(item) > 0 || op.Phase != e.Value.Phase || reassigned {
 		p.items = append(p.items, append(item, volumes.Operations.Put(op.ID, e.Version, op)))
 	}
@@ -109,7 +116,8 @@ func failOperation(op *volumes.Operation, cause string) {
 	if op.Phase == volumes.Loading && op.Rollback != nil {
 		op.Error += "; the stack stays pinned to " + op.Rollback.Revision.String() + ", with the newer data"
 	}
-	if op.Phase == volumes.Loading && slices.ContainsFunc(op.Parts, func(p volumes.Part) bool { return p.InPlace }) {
+	hasNoWayBack := func(p volumes.Part) bool { return p.InPlace && len(p.HostPaths) == 0 }
+	if op.Phase == volumes.Loading && slices.ContainsFunc(op.Parts, hasNoWayBack) {
 		op.Error += "; the data on the host path may be partly restored"
 	}
 	switch op.Phase {
@@ -131,15 +139,26 @@ func (p *planner) findFailure(op *volumes.Operation) string {
 		return op.Abort
 	}
 	for _, node := range op.Nodes() {
+		if !volumes.IsReachable(p.v, node) && p.awaitsUndoNode(op) {
+			continue
+		}
+		mayRepeat := op.Kind == volumes.Backup && p.v.Format >= state.LargeDataFormat
 		if !volumes.IsReachable(p.v, node) {
+			op.WasCutOff = mayRepeat
 			return "node " + volumes.NodeName(p.v, node) + " is unreachable" + recoveryHint(op)
 		}
 		if r, _ := op.ReportOf(p.v, node); r.Error != "" {
 			op.IsUnreachable = r.IsUnreachable
+			op.WasCutOff = mayRepeat && r.Error == AgentRestarted && !op.IsRepeat // the backup may be what ends the agent
 			return "on " + volumes.NodeName(p.v, node) + ": " + r.Error + emptyVolumeHint(p.v, op)
 		}
 	}
-	vols := op.Volumes()
+	var vols []state.Volume
+	for _, part := range op.Parts {
+		if !part.IsShared {
+			vols = append(vols, part.Volumes...)
+		}
+	}
 	if op.AwaitsTakeover() {
 		if vols = op.Lost; volumes.IsReachable(p.v, vols[0].Node) {
 			return "node " + volumes.NodeName(p.v, vols[0].Node) + " is back, and its data is newer than the snapshot"
@@ -150,10 +169,14 @@ func (p *planner) findFailure(op *volumes.Operation) string {
 			return "volume " + vol.Name + " is no longer on " + volumes.NodeName(p.v, vol.Node)
 		}
 	}
-	return cmp.Or(checkLoadable(p.v, op), p.checkUndo(op), p.checkDeadlines(op))
+	return cmp.Or(checkLoadable(p.v, op), p.checkUndo(op), p.checkStillCovered(op), p.checkDeadlines(op))
 }
 
 func (p *planner) checkDeadlines(op *volumes.Operation) string {
+	isBeforeStop := op.Phase == volumes.Queued || op.Phase == volumes.Preparing
+	if isBeforeStop && slices.ContainsFunc(op.Parts, volumes.Part.IsSeparate) {
+		return "" // a terabyte may take days, and its node ends a transfer that fails
+	}
 	limit := phaseTimeout
 	if op.Phase == volumes.Stopping {
 		limit = stopTimeout
@@ -175,8 +198,14 @@ func (p *planner) isPhaseComplete(op *volumes.Operation, position int) bool {
 	switch op.Phase {
 	case volumes.Queued:
 		return FindBlocker(p.v, op, p.all, position) == nil && op.FindConflict(p.v) == nil
-	case volumes.Preparing: // a job may have started since the backup was queued
-		return len(op.PendingNodes(p.v)) == 0 && (op.Trigger != volumes.Scheduled || !wouldInterruptJob(p.v, op))
+	case volumes.Preparing:
+		if len(op.PendingNodes(p.v)) > 0 {
+			return false
+		}
+		if op.IsSeparateBackup() {
+			return p.mayEndUpload(op)
+		}
+		return op.Trigger != volumes.Scheduled || !wouldInterruptJob(p.v, op) // one may have started since it was queued
 	case volumes.Stopping:
 		return len(syncHolds(p.v, op)) == 0 && len(RunningTasks(p.v, op)) == 0
 	case volumes.Aborting:
@@ -198,11 +227,24 @@ func FindBlocker(v *state.View, op *volumes.Operation, all []state.Entry[volumes
 	for i := range all {
 		// Concurrent requests can commit out of order, so a later operation may have started.
 		other := &all[i].Value
-		if isAhead := i < position || other.Phase != volumes.Queued; isAhead && waitsFor(v, op, other) {
+		isAhead := i < position || other.Phase != volumes.Queued
+		isOutsideQueue := other.IsSeparateBackup() && (other.Phase == volumes.Queued || other.IsUploadingLive())
+		switch {
+		case i == position:
+		case isOutsideQueue:
+			if op.IsSeparateBackup() && precedesUpload(v, other, op, isAhead) {
+				return other
+			}
+		case isAhead && waitsFor(v, op, other), op.IsSeparateBackup() && isPruning(other, op):
 			return other
 		}
 	}
 	return nil
+}
+
+// isPruning reports whether the retention of another operation locks the repository of a backup.
+func isPruning(other, op *volumes.Operation) bool {
+	return other.IsApplyingRetention() && other.Parts[0].Policy.Repository == op.Parts[0].Policy.Repository
 }
 
 // waitsFor reports whether an earlier operation must end first. Those of one stack run in order, and
@@ -249,7 +291,11 @@ func (p *planner) completePhase(op *volumes.Operation) (item state.Item, failure
 	case volumes.Queued:
 		failure = p.admit(op)
 	case volumes.Measuring:
-		item = applySizes(p.v, op)
+		item = p.applySizes(op)
+	case volumes.Preparing:
+		if op.IsSeparateBackup() {
+			item = p.endUpload(op)
+		}
 	case volumes.Syncing:
 		item, failure = commitMove(p.v, op)
 	case volumes.Swapping:
@@ -274,6 +320,10 @@ func (p *planner) completePhase(op *volumes.Operation) (item state.Item, failure
 	default:
 	}
 	next := nextPhase(op)
+	if failure == "" && next == volumes.Measuring && op.IsSeparateBackup() && !p.needsMeasuring(op) {
+		next = volumes.Preparing
+		item = p.beginUpload(op)
+	}
 	if failure == "" && next == volumes.Stopping {
 		failure = p.beginStop(op)
 	}
@@ -343,7 +393,7 @@ func (p *planner) admit(op *volumes.Operation) string {
 	if op.Rollback != nil {
 		op.Warning = describeLeftByRollback(p.v, op)
 	}
-	op.Cold = len(RunningTasks(p.v, op)) == 0
+	op.Cold = len(RunningTasks(p.v, op)) == 0 && !op.IsSeparateBackup()
 	return ""
 }
 
@@ -373,6 +423,9 @@ func (p *planner) recordOutcome(op *volumes.Operation) (item state.Item) {
 	why := state.Reason{ID: volumes.ReasonOperationSucceeded, Message: op.Summary(p.v) + " succeeded"}
 	if op.Error != "" {
 		why = state.Reason{ID: volumes.ReasonOperationFailed, Message: op.Summary(p.v) + " failed: " + op.Error}
+	}
+	if paused := op.Parts[0].Snapshot.Paused; paused != "" && op.Error == "" {
+		why.Message = op.Summary(p.v) + " was paused, because " + paused
 	}
 	replaces := slices.ContainsFunc(op.Parts, func(p volumes.Part) bool { return !p.Snapshot.ReplacesNothing })
 	op.OldData = op.Error == "" && (op.Kind == volumes.Restore || op.Kind == volumes.Move) && replaces

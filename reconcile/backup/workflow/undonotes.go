@@ -117,6 +117,9 @@ func bumpedSpec(v *state.View, b *manifest.Bundle, step plan.Step) *manifest.Ser
 func (f *undoForecast) describe(b *bump) string {
 	databases, own := migration.DatabasesOf(f.v, b.stack, b.spec), migration.OwnDatabases(f.v, b.stack, b.spec)
 	svc, _ := f.v.Services.Get(b.key())
+	if upgrade := migration.ExplainMajorUpgrade(f.v.ServiceSpec(svc.Value.Stable), b.spec); upgrade != "" && b.hasOwnData() {
+		return b.key() + " will fail: " + upgrade + "."
+	}
 	old := migration.CheckpointLeftBy(f.v, b.stack, b.spec)
 	isOlder := old != nil && migration.IsOlderImage(f.v, b.stack, b.spec, coverage.ImagesOf(f.v.ServiceSpec(svc.Value.Target)))
 	if !b.hasOwnData() && len(own) > 0 && !isOlder {

@@ -18,6 +18,7 @@ import (
 func nextPhase(op *volumes.Operation) volumes.OperationPhase {
 	stops := slices.ContainsFunc(op.Parts, op.Stops)
 	needsSizes := slices.ContainsFunc(op.Parts, volumes.Part.NeedsSizes)
+	isSeparate := op.IsSeparateBackup()
 	type step struct {
 		phase  volumes.OperationPhase
 		needed bool
@@ -25,9 +26,9 @@ func nextPhase(op *volumes.Operation) volumes.OperationPhase {
 	steps := []step{
 		{volumes.Queued, true},
 		{volumes.Measuring, op.Kind == volumes.Backup && op.Trigger != volumes.Prune && needsSizes},
-		{volumes.Preparing, op.Kind != volumes.Backup || (stops && !op.Cold)},
+		{volumes.Preparing, op.Kind != volumes.Backup || isSeparate || (stops && !op.Cold)},
 		{volumes.Stopping, stops},
-		{volumes.Snapshotting, op.Kind == volumes.Backup},
+		{volumes.Snapshotting, op.Kind == volumes.Backup && (stops || !isSeparate)},
 		{volumes.Uploading, slices.ContainsFunc(op.Parts, func(p volumes.Part) bool { return p.Snapshot.IsPending })},
 		{volumes.Syncing, op.Kind == volumes.Move},
 		{volumes.Swapping, op.Kind == volumes.Restore},

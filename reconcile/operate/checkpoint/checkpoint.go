@@ -21,6 +21,10 @@ import (
 // keptCheckpoints is how many checkpoints of working versions a volume has for each service that causes them.
 const keptCheckpoints = 2
 
+// WholeCopyBytes is the size up to which a directory is copied whole. A larger one has its databases copied, and most
+// other files listed.
+const WholeCopyBytes = 4 << 30
+
 // skippedShared is why a database is left alone when one of its clients is updated.
 const skippedShared = "holds a database that another stack uses"
 
@@ -161,6 +165,13 @@ func Targets(v *state.View, request volumes.CheckpointRequest) (targets []Target
 // IsSharedDatabase reports whether a service is a database with clients in other stacks.
 func IsSharedDatabase(v *state.View, key string) bool {
 	return len(migration.ForeignClients(v, key)) > 0
+}
+
+// BelongsToDatabase reports whether a service that is a database writes to a volume.
+func BelongsToDatabase(v *state.View, vol state.Volume) bool {
+	return slices.ContainsFunc(coverage.New(v).WritersOf(vol), func(m coverage.Member) bool {
+		return migration.IsDatabase(v, m.Key(), m.Spec)
+	})
 }
 
 // isBeingUpdated reports whether a service has yet to finish its rollout to the applied release.

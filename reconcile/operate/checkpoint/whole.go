@@ -22,6 +22,10 @@ func SupersededCheckpoints(all []state.Copy) map[string]bool {
 	seen := map[series]bool{}
 	proven := map[series]int{}
 	superseded := map[string]bool{}
+	hasLargeCopy := map[string]bool{}
+	for _, c := range all {
+		hasLargeCopy[volumes.Key(c.Volume)] = hasLargeCopy[volumes.Key(c.Volume)] || c.Bytes > WholeCopyBytes
+	}
 	for _, c := range all {
 		if c.Kind != state.CopyCheckpoint {
 			continue
@@ -30,6 +34,9 @@ func SupersededCheckpoints(all []state.Copy) map[string]bool {
 		key := series{volumes.Key(c.Volume), service}
 		isKept := !seen[key]
 		seen[key] = true
+		if isKept && c.IsInterim && hasLargeCopy[key.volume] { // it takes the place of the older of the two
+			proven[key]++
+		}
 		if c.IsUsable() && !c.IsInterim {
 			proven[key]++
 			isKept = isKept || proven[key] <= keptCheckpoints
@@ -84,7 +91,7 @@ func precedesFailedUpdates(v *state.View, stack *state.Stack, c *state.Copy) boo
 		!slices.ContainsFunc(stack.History, isLaterSuccess)
 }
 
-// LackingParts describes the databases and the deleted parts that a checkpoint does not have.
+// LackingParts describes the data that a checkpoint does not have.
 func LackingParts(v *state.View, id string) (lacks []string) {
 	parts := slices.DeleteFunc(state.CopiesOf(v, ""), func(c state.Copy) bool { return c.ID != id })
 	if len(parts) == 0 {
@@ -96,7 +103,6 @@ func LackingParts(v *state.View, id string) (lacks []string) {
 // findLacks describes the data that newer images have used, and without which a rollback is incomplete.
 func findLacks(v *state.View, op *volumes.Operation, target state.Outcome) []string {
 	old, _ := v.Releases.Get(target.Release)
-	stack, _ := coverage.Applied(v, op.Stack)
 	records := slices.DeleteFunc(state.CopiesOf(v, op.Stack), func(c state.Copy) bool {
 		return c.Kind != state.CopyCheckpoint || !HasImages(v, &old.Value, c.Images)
 	})
@@ -121,15 +127,15 @@ func findLacks(v *state.View, op *volumes.Operation, target state.Outcome) []str
 		updated = append(updated, spec)
 		for _, t := range TargetsOf(v, op.Stack, spec) {
 			if !isRestored(t.Volume) {
-				parts = append(parts, unrestoredPart(t, records, HasCheckpoints(v, stack, spec)))
+				parts = append(parts, unrestoredPart(t, records))
 			}
 		}
 	}
 	return migration.Lacks(v, op.Stack, updated, parts)
 }
 
-// unrestoredPart says why a rollback leaves a volume as it is. wasDue is set if its service gets checkpoints.
-func unrestoredPart(t Target, records []state.Copy, wasDue bool) state.Copy {
+// unrestoredPart says why a rollback leaves a volume as it is.
+func unrestoredPart(t Target, records []state.Copy) state.Copy {
 	part := t.Copy
 	at := slices.IndexFunc(records, func(c state.Copy) bool { return volumes.Key(c.Volume) == volumes.Key(t.Volume) })
 	if at >= 0 {
@@ -138,10 +144,9 @@ func unrestoredPart(t Target, records []state.Copy, wasDue bool) state.Copy {
 	if part.Skipped != "" || at >= 0 && records[at].IsRestored {
 		return part
 	}
-	part.Skipped = "has no checkpoint of that revision"
-	// A lost part counts like a database. These may never have had one: up to 0.8.0, or while nothing was written.
-	mayBeNew := at < 0 && (volumes.IsCachePath(t.Part.HostPaths[t.Volume.Name]) || t.Volume.Kind.IsWorkCopy())
-	part.IsIndirect = part.IsIndirect || wasDue && !mayBeNew
+	if wasUnwritten := at < 0 && t.Volume.Kind.IsWorkCopy() && !part.IsIndirect; !wasUnwritten {
+		part.Skipped = "has no checkpoint of that revision"
+	}
 	return part
 }
 

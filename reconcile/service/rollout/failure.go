@@ -134,7 +134,7 @@ func (m *machine) startOf(t *Task, at time.Time) time.Time {
 // deadlineOf returns when a task must be ready. A prepared task's clock restarts when it is told to
 // run.
 func (m *machine) deadlineOf(t *Task) time.Time {
-	return plan.Later(m.startOf(t, t.Made), m.in.Resumed).Add(m.policy.Deadline.Std() + t.Extension)
+	return plan.Later(m.startOf(t, t.Made), m.in.Resumed).Add(m.policy.Deadline.Std() + t.Extension + t.Report.CopyTime.Std())
 }
 
 // checkTask reports whether a task has failed: it exited or turned unhealthy before the rollout

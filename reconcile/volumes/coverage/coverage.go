@@ -42,24 +42,30 @@ func (c *Index) WritersOf(vol state.Volume) []Member {
 			return !m.Writes(vol) && m.Spec.Name != vol.Service
 		})
 	}
-	if c.writers == nil {
-		c.writers = map[string][]Member{}
-		c.readers = map[string][]Member{}
-		for stack := range c.View.Stacks.All() {
-			for _, m := range MembersOf(c.View, stack) {
-				for _, mount := range MountsOf(m.Spec) {
-					isNamed := mount.Kind == manifest.MountBind || mount.Kind == manifest.MountVolume
-					if isNamed && !mount.ReadOnly && !slices.Contains(c.writers[mount.Source], m) {
-						c.writers[mount.Source] = append(c.writers[mount.Source], m)
-					}
-					if m.Spec.Backup.IncludesReadOnly(mount) {
-						c.readers[mount.Source] = append(c.readers[mount.Source], m)
-					}
+	c.indexMounts()
+	return slices.DeleteFunc(slices.Clone(c.writers[vol.Name]), func(m Member) bool { return !c.usesCopy(m, vol) })
+}
+
+// indexMounts builds writers and readers once.
+func (c *Index) indexMounts() {
+	if c.writers != nil {
+		return
+	}
+	c.writers = map[string][]Member{}
+	c.readers = map[string][]Member{}
+	for stack := range c.View.Stacks.All() {
+		for _, m := range MembersOf(c.View, stack) {
+			for _, mount := range MountsOf(m.Spec) {
+				isNamed := mount.Kind == manifest.MountBind || mount.Kind == manifest.MountVolume
+				if isNamed && !mount.ReadOnly && !slices.Contains(c.writers[mount.Source], m) {
+					c.writers[mount.Source] = append(c.writers[mount.Source], m)
+				}
+				if m.Spec.Backup.IncludesReadOnly(mount) {
+					c.readers[mount.Source] = append(c.readers[mount.Source], m)
 				}
 			}
 		}
 	}
-	return slices.DeleteFunc(slices.Clone(c.writers[vol.Name]), func(m Member) bool { return !c.usesCopy(m, vol) })
 }
 
 // usesCopy reports whether a service that mounts a host path or a named volume means the one on the volume's node.
@@ -149,7 +155,11 @@ func (c *Index) IsSavedByOther(m Member, vol state.Volume) bool {
 
 // sharers returns the services whose include and exclude lists apply to a volume of a part.
 func (c *Index) sharers(stack string, part volumes.Part, vol state.Volume) []Member {
-	return slices.DeleteFunc(c.Claimants(part.Source, vol), func(m Member) bool {
+	claimants := c.Claimants
+	if part.IsShared {
+		claimants = c.sharedClaimants
+	}
+	return slices.DeleteFunc(claimants(part.Source, vol), func(m Member) bool {
 		isOwn := m.Key() == state.ServiceKey(stack, part.Service)
 		return !isOwn && (!part.Policy.Default || !m.Spec.Backup.Default)
 	})
@@ -211,7 +221,7 @@ func AddGaps(v *state.View, op *volumes.Operation, part *volumes.Part) {
 			vol.Node = op.LostNode()
 			part.LeaveOut(vol, c.DeclaredGaps(op.Stack, *part, vol))
 		}
-		if size, _ := Sizes.Get(v, volumes.Key(vol)); op.Kind == volumes.Restore {
+		if size, _ := Sizes.Get(v, SizeKey(*part, vol)); op.Kind == volumes.Restore {
 			part.LeaveOut(vol, size.Value.Repositories)
 		}
 	}

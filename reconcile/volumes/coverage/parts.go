@@ -55,7 +55,7 @@ func (c *Index) HasNothingToSave(m Member) bool {
 }
 
 // Candidates returns a part for each slot with its own volumes. The shared volumes of a node join
-// its first slot.
+// its first slot. Large directories and shared storage have separate parts.
 func (c *Index) Candidates(m Member) (parts []volumes.Part) {
 	v, stack, rel, spec := c.View, m.Stack, m.Release, m.Spec
 	origin := volumes.BackupOriginOf(v, stack, spec)
@@ -97,7 +97,7 @@ func (c *Index) Candidates(m Member) (parts []volumes.Part) {
 		return slices.DeleteFunc(hostPathParts(v, origin, &rel.Stack, spec), isBarred)
 	}
 	separateHostPaths(parts)
-	return parts
+	return append(c.splitLarge(parts), c.sharedParts(m, origin)...)
 }
 
 // separateHostPaths gives the host paths of each node their own series of snapshots.
@@ -141,7 +141,8 @@ func hostPathParts(v *state.View, origin state.BackupOrigin, stack *manifest.Sta
 func FollowVolumes(v *state.View, parts []volumes.Part) {
 	for i := range parts {
 		p := &parts[i]
-		if len(p.Volumes) == 0 || p.Replica == p.Node || v.Volumes.Ref(volumes.Key(p.Volumes[0])) != nil {
+		replica, _ := volumes.SplitReplica(p.Replica)
+		if len(p.Volumes) == 0 || replica == p.Node || p.IsShared || v.Volumes.Ref(volumes.Key(p.Volumes[0])) != nil {
 			continue
 		}
 		for node := range v.Nodes.All() {

@@ -12,7 +12,7 @@ import (
 	"github.com/gitopsd/gitopsd/sync/plain"
 )
 
-// This file keeps what the nodes have measured before backups, and leaves out what is too large.
+// This file keeps what the nodes have measured before backups, and leaves out what exceeds a declared limit.
 
 // Sizes are named by volume key.
 const Sizes state.Records[SizeRecord] = "data-size"
@@ -27,10 +27,20 @@ type SizeRecord struct {
 	Accepted int64          `json:"accepted,omitempty"`
 	Limit    manifest.Bytes `json:"limit,omitzero"`
 	Saved    savedContent   `json:"saved,omitzero"`
+	// Upload is set once the volume is a separate part.
+	Upload *Upload `json:"upload,omitempty" since:"16"`
 }
 
-// Allowance returns the largest size that is backed up unasked. A directory that grows past the limit keeps its
-// backups, unless it doubles from one to the next, as a new media library does.
+// SizeKey returns the name of the record of a part's volume. Shared storage has one for all nodes.
+func SizeKey(part volumes.Part, vol state.Volume) string {
+	if part.IsShared {
+		vol.Node = sharedNode
+	}
+	return volumes.Key(vol)
+}
+
+// Allowance returns the largest size that is saved with the rest of its service. A directory that grows past the limit
+// stays there, unless it doubles from one backup to the next, as a new media library does.
 func (r SizeRecord) Allowance(limit manifest.Bytes) int64 {
 	if limit < r.Limit {
 		return int64(limit)
@@ -38,13 +48,25 @@ func (r SizeRecord) Allowance(limit manifest.Bytes) int64 {
 	return max(int64(limit), 2*r.Accepted)
 }
 
-// IsTooLarge reports whether a volume is left out for its size. A volume without a path in the Compose file never is.
+// IsTooLarge reports whether a volume is left out for its size. Without a declared limit, it is only until a backup
+// makes it a separate part.
 func (c *Index) IsTooLarge(stack string, part volumes.Part, vol state.Volume, size SizeRecord) bool {
-	isLimited := part.HostPaths[vol.Name] != "" || vol.Kind == manifest.MountData && part.Policy.Default
+	return c.IsLarge(stack, part, vol, size) && (part.Policy.HasSizeLimit() || size.Upload == nil)
+}
+
+// IsLarge reports whether a volume exceeds its allowance. One without a path in the Compose file never does, and
+// neither does an included one.
+func (c *Index) IsLarge(stack string, part volumes.Part, vol state.Volume, size SizeRecord) bool {
+	isLimited := part.HostPaths[vol.Name] != "" || part.IsShared || vol.Kind == manifest.MountData && part.Policy.Default
 	if !isLimited || part.Policy.MaxSize == 0 || size.Bytes <= size.Allowance(part.Policy.MaxSize) {
 		return false
 	}
-	return !slices.ContainsFunc(c.sharers(stack, part, vol), func(m Member) bool { return m.includes(vol) })
+	return !c.IsIncluded(stack, part, vol)
+}
+
+// IsIncluded reports whether an include list names a volume of a part.
+func (c *Index) IsIncluded(stack string, part volumes.Part, vol state.Volume) bool {
+	return slices.ContainsFunc(c.sharers(stack, part, vol), func(m Member) bool { return m.includes(vol) })
 }
 
 // LastSize returns the record of a volume, without a size that other exclusions have made obsolete.
@@ -52,7 +74,7 @@ func (c *Index) LastSize(stack string, part volumes.Part, vol state.Volume) Size
 	if !part.NeedsSizes() {
 		return SizeRecord{}
 	}
-	e, _ := Sizes.Get(c.View, volumes.Key(vol))
+	e, _ := Sizes.Get(c.View, SizeKey(part, vol))
 	size := e.Value
 	hasFindings := size.Bytes > int64(part.Policy.MaxSize) || len(size.Mounts) > 0
 	if hasFindings && !slices.Equal(size.Gaps, c.DeclaredGaps(stack, part, vol)) {
@@ -104,13 +126,10 @@ func (c *Index) ExplainGap(stack string, part volumes.Part, vol state.Volume, si
 		if size.Partial {
 			problem = strings.Replace(problem, "has", "has at least", 1)
 		}
-		host := part.HostPaths[vol.Name]
-		if host != "" && part.Policy.Default && len(c.InnerData(vol.Node, host)) == 0 { // which would be excluded too
-			return problem, fmt.Sprintf("add `include: [%s]` or `exclude: [%[1]s]` to defaults.backup in gitops.yaml", host)
+		if !part.Policy.HasSizeLimit() {
+			return problem, "the next backup announces its first upload, unless you " + c.adviseList(stack, part, vol, "exclude")
 		}
-		targets := MemberOf(c.View, stack, part.Service).WritableTargets(vol)
-		return problem, fmt.Sprintf("list its container path %s under include or exclude in x-gitops: backup of %s",
-			strings.Join(targets, " and "), part.Service)
+		return problem, c.adviseList(stack, part, vol, "include", "exclude")
 	}
 	if size.LacksLog && !slices.ContainsFunc(part.Volumes, func(o state.Volume) bool { return o.Name == vol.Name+"-wal" }) {
 		return "it is a SQLite database whose write-ahead log, with its last commits, is not mounted",
@@ -123,11 +142,29 @@ func (c *Index) ExplainGap(stack string, part volumes.Part, vol state.Volume, si
 	return "", ""
 }
 
+// adviseList says how to put a volume under one of some keys of its policy.
+func (c *Index) adviseList(stack string, part volumes.Part, vol state.Volume, keys ...string) string {
+	host := part.HostPaths[vol.Name]
+	if host != "" && part.Policy.Default && len(c.InnerData(vol.Node, host)) == 0 { // which would be excluded too
+		var lines []string
+		for _, key := range keys {
+			lines = append(lines, "`"+key+": ["+host+"]`")
+		}
+		return "add " + strings.Join(lines, " or ") + " to defaults.backup in gitops.yaml"
+	}
+	targets := MemberOf(c.View, stack, part.Service).WritableTargets(vol)
+	return fmt.Sprintf("list its container path %s under %s in x-gitops: backup of %s",
+		strings.Join(targets, " and "), strings.Join(keys, " or "), part.Service)
+}
+
 // Gap is data that a backup skips although nothing excludes it.
 type Gap struct {
 	Problem string
 	Fix     string
 }
+
+// String returns the problem with its fix, or "" for the zero value.
+func (g Gap) String() string { return strings.TrimSuffix(g.Problem+"; "+g.Fix, "; ") }
 
 // GapsOf returns the gaps in the backups of a service.
 func (c *Index) GapsOf(m Member) (gaps []Gap) {

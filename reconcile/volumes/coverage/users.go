@@ -102,6 +102,13 @@ func UsersOf(v *state.View, vol state.Volume) []string {
 
 // UsersIn returns the keys of the services that the operation stops for a volume of a part.
 func UsersIn(v *state.View, op *volumes.Operation, part volumes.Part, vol state.Volume) []string {
+	if part.IsShared {
+		var keys []string
+		for _, m := range New(v).SharedWriters(vol) {
+			keys = append(keys, m.Key())
+		}
+		return keys
+	}
 	if part.HostPaths[vol.Name] != "" {
 		return hostPathUsers(v, op, part, vol)
 	}

@@ -6,14 +6,15 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // This file decides whether a checkpoint is complete, for plans, advice and the commands that restore it.
 
-// Lacks describes what keeps some parts from undoing the updates of some services of a stack: a database is not among
-// them, or a part was deleted. Other data that got no copy, such as a media library, does not count. A part that has
-// its data is one that is not Skipped. The services whose tasks the parts preceded count as updated.
+// Lacks describes what keeps some parts from undoing the updates of some services of a stack: a database or a directory
+// is not among them, or files that a part only lists have changed. A part that has its data is one that is not Skipped.
+// The services whose tasks the parts preceded count as updated.
 func Lacks(v *state.View, stack string, updated []*manifest.Service, parts []state.Copy) (lacks []string) {
 	specOf := func(service string) *manifest.Service {
 		return v.ServiceSpec(lookup.Service(v, state.ServiceKey(stack, service)).Target)
@@ -37,13 +38,21 @@ func Lacks(v *state.View, stack string, updated []*manifest.Service, parts []sta
 	}
 	for _, c := range parts {
 		key := state.ServiceKey(stack, c.Service)
-		isEssential := c.IsEssentialGap() || c.IsGap() && IsDatabase(v, key, specOf(c.Service))
-		if isEssential && !slices.Contains(outside, key) {
+		isDisposable := isScratchPath(c.Volume) && !c.IsIndirect && !IsDatabase(v, key, specOf(c.Service))
+		if c.IsGap() && !slices.Contains(outside, key) && (!isDisposable || c.Skipped == state.SkippedEvicted) {
 			lacks = append(lacks, c.Volume.Name+" "+c.Skipped)
+		}
+		if c.Outdated != "" {
+			lacks = append(lacks, c.Outdated)
 		}
 	}
 	slices.Sort(lacks)
 	return slices.Compact(lacks)
+}
+
+// isScratchPath reports whether a volume is a host path whose files a program must be able to do without.
+func isScratchPath(vol state.Volume) bool {
+	return vol.Kind == manifest.MountBind && (volumes.IsCachePath(vol.Name) || strings.HasPrefix(vol.Name, "/tmp/"))
 }
 
 // updatedService returns the name of the service whose task a checkpoint preceded.

@@ -144,12 +144,18 @@ func KeepsDataInMemory(v *state.View, key string) bool {
 // OwnDatabases returns the keys of the databases that count as the data of a service. It has none if it declares that
 // two of its versions may use them.
 func OwnDatabases(v *state.View, stack string, client *manifest.Service) []string {
-	_, isPreview := state.ParentSource(lookup.Stack(v, stack).Source)
-	awaitsJob := slices.ContainsFunc(client.DependsOn, func(d manifest.Dependency) bool { return d.Condition == manifest.Completed })
-	if isPreview || mayOverlap(client) || client.Update.FailureAction != "" || awaitsJob || len(images.AwaitedJobs(v, stack, client.Name)) > 0 {
+	if !OwnsItsDatabases(v, stack, client) {
 		return nil
 	}
 	return slices.DeleteFunc(MigratableDatabases(v, stack, client), func(key string) bool { return KeepsDataInMemory(v, key) })
+}
+
+// OwnsItsDatabases reports whether the databases that a service uses count as its data, wherever they run.
+func OwnsItsDatabases(v *state.View, stack string, client *manifest.Service) bool {
+	_, isPreview := state.ParentSource(lookup.Stack(v, stack).Source)
+	awaitsJob := slices.ContainsFunc(client.DependsOn, func(d manifest.Dependency) bool { return d.Condition == manifest.Completed })
+	isSideBySide := mayOverlap(client) || client.Update.FailureAction != "" || awaitsJob || len(images.AwaitedJobs(v, stack, client.Name)) > 0
+	return !isPreview && !isSideBySide && !data.IsPlainProxy(client)
 }
 
 // mayOverlap reports whether a service declares that two of its versions may run side by side.

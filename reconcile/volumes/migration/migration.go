@@ -4,6 +4,7 @@ package migration
 
 import (
 	"cmp"
+	"fmt"
 	"reflect"
 	"slices"
 	"time"
@@ -118,7 +119,8 @@ func hasNewImageOnDatabase(v *state.View, t state.Task, old oldVersion) bool {
 		mayMigrate := c.Name == spec.Main().Name || c.PreStart
 		return mayMigrate && hasNewImage(v, t, &c, old)
 	}
-	return slices.ContainsFunc(spec.Containers, isNew) && slices.ContainsFunc(OwnDatabases(v, t.Stack, spec), wasUsed)
+	hasDatabase := lookup.Report(v, t.ID).HasUsedDatabase || slices.ContainsFunc(OwnDatabases(v, t.Stack, spec), wasUsed)
+	return hasDatabase && slices.ContainsFunc(spec.Containers, isNew)
 }
 
 // ownFiles returns the mounts of a task whose data a new image may migrate.
@@ -229,6 +231,11 @@ func MigratingData(v *state.View, svc *state.Service, slots []rollout.Slot) stri
 	return ""
 }
 
+// MayBringNewImage reports whether a task that has not started may run an image that the stable spec lacks.
+func MayBringNewImage(v *state.View, t state.Task, stable string) bool {
+	return hasAnyNewImage(v, t, stable) || images.FollowsTag(v.ServiceSpec(t.Spec).Main())
+}
+
 func hasAnyNewImage(v *state.View, t state.Task, stable string) bool {
 	return slices.ContainsFunc(v.ServiceSpec(t.Spec).Containers, func(c manifest.Container) bool {
 		return hasNewImage(v, t, &c, oldVersion{t.Stack, stable})
@@ -274,6 +281,9 @@ func MayNeedRestore(v *state.View, key string, svc *state.Service, oldHash strin
 	return svc.Stable != "" && isAtRisk(finished) || MustNotDowngrade(v, key, svc, target)
 }
 
+// UsedOutsideDatabase is why a task with [state.Report.HasUsedDatabase] is not rolled back.
+const UsedOutsideDatabase = "it has used a database that has no checkpoint"
+
 // ExplainPause adds the context to the reason of a paused rollout. The way back depends on what clients get at the time
 // of reading, so package verdict chooses it.
 func ExplainPause(v *state.View, key string, svc *state.Service) state.Reason {
@@ -281,6 +291,9 @@ func ExplainPause(v *state.View, key string, svc *state.Service) state.Reason {
 	undo := state.UndoOf(v, key, svc)
 	if deployment.HasFailed(svc) {
 		skipped := MentionSkipped(v, lookup.StackName(key))
+		if upgrade := ExplainMajorUpgrade(v.ServiceSpec(svc.Stable), v.ServiceSpec(svc.Target)); upgrade != "" {
+			skipped += "; " + upgrade
+		}
 		why = why.Restate("%s%s", why.Message, skipped)
 		undo.Why = undo.Why.Restate("%s%s", undo.Why.Message, skipped)
 	}
@@ -309,12 +322,24 @@ func ExplainPause(v *state.View, key string, svc *state.Service) state.Reason {
 			Advise("run `gitopsctl retry %s` to deploy the update again, or push a fix", key)
 	case svc.Stable != svc.Target && MustNotDowngrade(v, key, svc, &target.Value.Service):
 		why = notRolledBack(why)
+		if slices.ContainsFunc(deployment.TasksOf(v, key), func(t rollout.Task) bool { return t.Report.HasUsedDatabase }) {
+			why.Message += ", and " + UsedOutsideDatabase
+		}
 		if policy := target.Value.Service.Backup; policy != nil && len(policy.Dump) > 0 && volumes.HasSnapshot(v, key) {
 			why = why.Advise("if it cannot read the old files, as after a major upgrade, "+
-				"`gitopsctl volume restore %s` loads the last dump, without the writes since", key)
+				"%s, without the writes since", adviseLoadingDump(v, key))
 		}
 	}
 	return why
+}
+
+// adviseLoadingDump names the last dump of a service, because a later snapshot may have the files instead.
+func adviseLoadingDump(v *state.View, key string) string {
+	history, _ := volumes.BackupHistories.Get(v, key)
+	for _, replica := range state.Keys(history.Value.Dumps) {
+		return fmt.Sprintf("`gitopsctl volume restore %s %.8s` loads the last dump", key, history.Value.Results[replica].Snapshot)
+	}
+	return "restore the last dump in `gitopsctl volume snapshots " + key + "`"
 }
 
 // NotRolledBack adds why a failure was not rolled back, and the command that does it anyway.

@@ -47,7 +47,7 @@ func NeededUndo(v *state.View, key string, svc *state.Service) *state.Undo {
 // its node watches it. Otherwise it returns "".
 func SoleMigrator(v *state.View, key, oldHash string) string {
 	started := slices.DeleteFunc(deployment.TasksOf(v, key), func(t rollout.Task) bool { return t.Spec == oldHash || !hasStarted(&t) })
-	if len(started) != 1 || !hasExclusiveCheckpoint(v, &started[0].Task) && len(SoleDatabases(v, &started[0].Task)) == 0 {
+	if len(started) != 1 || !IsWatched(v, &started[0].Task) && len(SoleDatabases(v, &started[0].Task)) == 0 {
 		return ""
 	}
 	return started[0].ID
@@ -59,12 +59,12 @@ func IsUndoing(v *state.View, key string, svc *state.Service) bool {
 	return undo.Task != "" && undo.Refusal == "" || NeededUndo(v, key, svc) != nil
 }
 
-// hasExclusiveCheckpoint reports whether a task's own checkpoints are all that its old version needs. They are not if
-// an earlier task of the deployment, such as a job, may have migrated its database or its files.
-func hasExclusiveCheckpoint(v *state.View, t *state.Task) bool {
+// IsWatched reports whether a task's own checkpoints are all that its old version needs, unless its node objects. They
+// are not if an earlier task of the deployment, such as a job, may have migrated its database or its files.
+func IsWatched(v *state.View, t *state.Task) bool {
 	copies := state.CopiesOf(v, t.Stack)
 	own := slices.IndexFunc(copies, func(c state.Copy) bool {
-		return c.Task == t.ID && c.Volume.Node == t.Node && c.IsExclusive && c.IsUsable()
+		return c.Task == t.ID && c.Volume.Node == t.Node && c.IsExclusive && (c.IsUsable() || c.IsGap())
 	})
 	return own >= 0 && !slices.ContainsFunc(copies, func(c state.Copy) bool {
 		return c.ID == copies[own].ID && c.Task != t.ID && c.Images[t.Service] != ""
@@ -111,7 +111,10 @@ func resolvesAgain(v *state.View, stack string, spec *manifest.Service) bool {
 
 // ExplainUndone returns the end of the message about an undone spec that may be unable to read the data.
 func ExplainUndone(v *state.View, stack string, spec *manifest.Service) string {
-	switch c := CheckpointLeftBy(v, stack, spec); {
+	stable := v.ServiceSpec(lookup.Service(v, state.ServiceKey(stack, spec.Name)).Stable)
+	switch c, upgrade := CheckpointLeftBy(v, stack, spec), ExplainMajorUpgrade(stable, spec); {
+	case upgrade != "":
+		return "; " + upgrade
 	case c != nil && !hasLeftOlderImage(v, c):
 		return "; this older image met newer data (to restore its own, see `gitopsctl rollback --help`)"
 	case spec.Backup != nil && len(spec.Backup.Dump) > 0:
@@ -137,7 +140,7 @@ func currentCheckpoint(v *state.View, stack string) []state.Copy {
 
 // IsCodeOnly reports whether an undo has found nothing to restore.
 func IsCodeOnly(v *state.View, stack string, undo state.Undo) bool {
-	isOwn := func(c state.Copy) bool { return c.Task == undo.Task && !c.IsIndirect }
+	isOwn := func(c state.Copy) bool { return c.Task == undo.Task && !c.IsIndirect && c.Skipped == "" }
 	return !undo.WithDatabases && !slices.ContainsFunc(state.CopiesOf(v, stack), isOwn)
 }
 

@@ -32,7 +32,7 @@ type backup struct {
 	Exclude      []string `yaml:"exclude" doc:"Container paths of mounts, or of directories in them, that are not backed up."`
 	Include      []string `yaml:"include" doc:"Container paths of host paths and data directories to back up whatever their size."`
 	HostPaths    *bool    `yaml:"hostPaths" doc:"Back up writable host paths. Default true, except with a dump."`
-	MaxSize      string   `yaml:"maxSize" doc:"Leave out a larger host path unless it is included. Default 10g."`
+	MaxSize      string   `yaml:"maxSize" doc:"Leave out a larger host path unless it is included. Default: no limit."`
 	BeforeUpdate bool     `yaml:"beforeUpdate" doc:"Take a snapshot before a new image or a job runs in the stack."`
 	ClusterState bool     `yaml:"clusterState" doc:"Also back up the cluster state."`
 
@@ -60,10 +60,7 @@ type backupVerify struct {
 	Command  []string `yaml:"command" doc:"Command that must succeed on the restored data, after the health check."`
 }
 
-const (
-	maxBackupDays  = 36500
-	defaultMaxSize = 10 << 30
-)
+const maxBackupDays = 36500
 
 // backupProblem reports a problem at a key of a service's backup policy.
 func (c *Converter) backupProblem(level manifest.Severity, s *manifest.Service, key, format string, args ...any) {
@@ -151,7 +148,7 @@ func (x *backup) convertSelection(policy *manifest.Backup, fail func(key, format
 	}
 	policy.Exclude = clean("exclude", x.Exclude)
 	policy.Include = clean("include", x.Include)
-	size, err := bytesize.Parse(cmp.Or(x.MaxSize, strconv.FormatInt(defaultMaxSize, 10)))
+	size, err := x.parseMaxSize()
 	switch {
 	case err != nil || size <= 0:
 		fail("maxSize", "is %q; use a size such as 50g", x.MaxSize)
@@ -162,12 +159,24 @@ func (x *backup) convertSelection(policy *manifest.Backup, fail func(key, format
 	}
 }
 
+// parseMaxSize adds a byte to a declared limit that would otherwise read as none.
+func (x *backup) parseMaxSize() (manifest.Bytes, error) {
+	if x.MaxSize == "" {
+		return manifest.LargeDirectory, nil
+	}
+	size, err := bytesize.Parse(x.MaxSize)
+	if size == manifest.LargeDirectory {
+		size++
+	}
+	return size, err
+}
+
 // coverHostPaths extends a service's own policy to its host paths, unless it says otherwise. It needs the mounts.
 func (c *Converter) coverHostPaths(s *manifest.Service) {
 	isHostPath := func(m manifest.Mount) bool { return m.Local() && c.Out.HostPathOf(m.Kind, m.Source) != "" }
 	isDeclared := cmp.Or(c.keysOf(s).Backup, &backup{}).HostPaths != nil || s.Backup.MaxSize > 0
 	if !isDeclared && len(s.Backup.Dump) == 0 && slices.ContainsFunc(mountsOf(s), isHostPath) {
-		s.Backup.MaxSize = defaultMaxSize
+		s.Backup.MaxSize = manifest.LargeDirectory
 	}
 }
 
@@ -206,7 +215,7 @@ func (c *Converter) warnAboutLiveDatabase(s *manifest.Service, covered []string)
 func (c *Converter) warnAboutMounts(s *manifest.Service) {
 	warnUncovered := func(target string) {
 		c.backupProblem(manifest.Warn, s, "exclude", "lacks %s, whose files are not backed up because it is a host "+
-			"path, a device or shared storage; use a named volume, or exclude it", target)
+			"path, a device or shared storage beside a dump; use a named volume, or exclude it", target)
 	}
 	c.checkBackupPaths(s)
 	var covered, hostPaths []string
@@ -219,6 +228,7 @@ func (c *Converter) warnAboutMounts(s *manifest.Service) {
 			canSaveHostPath := len(s.Backup.Dump) == 0 && c.Out.HostPathOf(m.Kind, m.Source) != ""
 			switch {
 			case slices.Contains(s.Backup.Exclude, m.Target), !m.Local() && !m.Shared:
+			case m.Shared && len(s.Backup.Dump) == 0 && c.Out.CanSaveShared(m): // it has snapshots of its own
 			case m.Shared:
 				warnUncovered(m.Target)
 			case canSaveHostPath && (s.Backup.MaxSize > 0 || slices.Contains(s.Backup.Include, m.Target)):

@@ -18,7 +18,7 @@ type DefaultBackup struct {
 	KeepLast     int      `yaml:"keepLast" min:"1" max:"10000" doc:"Keep this many of the newest snapshots."`
 	KeepWithin   string   `yaml:"keepWithin" doc:"Keep snapshots up to this age, such as 36h or 30d."`
 	MaxDowntime  string   `yaml:"maxDowntime" doc:"Longest time that a backup may stop a service. Default 1h."`
-	MaxSize      string   `yaml:"maxSize" doc:"Leave out a larger host path or data directory unless it is included. Default 10g."`
+	MaxSize      string   `yaml:"maxSize" doc:"Leave out a larger host path or data directory unless it is included. Default: no limit."`
 	Include      []string `yaml:"include" doc:"Host paths to back up whatever their size, even if they are mounted read-only."`
 	Exclude      []string `yaml:"exclude" doc:"Host paths, or directories in them, that are not backed up."`
 	BeforeUpdate bool     `yaml:"beforeUpdate" doc:"Take a snapshot before a new image or a job runs in a stack."`

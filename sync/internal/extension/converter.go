@@ -51,7 +51,7 @@ type Converter struct {
 	Document
 	Out       *manifest.Stack //inplace:ok it is being built, and nothing else has it yet
 	Resources Resources
-	// DefaultBackup is set by a reader that calls [Converter.ApplyDefaultBackup]. It may be nil.
+	// DefaultBackup is what [Converter.ApplyDefaultBackup] applies. It may be nil.
 	DefaultBackup *DefaultBackup
 
 	defaults       Defaults

@@ -36,6 +36,7 @@ func (s Scope) Apply(c *extension.Converter, own *extension.Stack) {
 	s.applyDataRoot(c, own.DataRoot, ownPos)
 	s.applyWindows(c, own.Windows, ownPos)
 	s.applyHooks(c, own.Hooks)
+	c.DefaultBackup = s.File.Defaults.Backup
 
 	defaults := extension.Defaults{Placement: s.placement(), Rollout: own.Rollout, AccessRules: own.AccessRules}
 	defaults.Rollback = cmp.Or(e.Rollback, own.Rollback)

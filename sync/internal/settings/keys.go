@@ -133,7 +133,7 @@ type defaultsEntry struct {
 	Pids   int64           `yaml:"pids" min:"1" max:"4194304" doc:"Maximum number of processes and threads."`
 	Order  string          `yaml:"order" enum:"stop-first start-first" doc:"Update order of Compose services. start-first applies only where two tasks can safely overlap. Default stop-first."`
 
-	Backup *extension.DefaultBackup `yaml:"backup" doc:"Back up the volumes, data directories and writable host paths of all Compose services."`
+	Backup *extension.DefaultBackup `yaml:"backup" doc:"Back up the volumes, data directories and writable host paths of all services."`
 }
 
 // Schema returns the JSON schema of the file.

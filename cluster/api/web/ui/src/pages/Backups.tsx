@@ -44,13 +44,13 @@ function Snapshots({ backup }: { backup: Backup }) {
   );
 }
 
-function BackupResult({ backup: { error, lastSuccess } }: { backup: Backup }) {
-  if (error)
+function BackupResult({ backup: { error, incomplete, lastSuccess } }: { backup: Backup }) {
+  if (error || incomplete)
     return (
       <>
-        <Badge status="Failed" />
+        <Badge status={error ? "Failed" : "Incomplete"} />
         <small>
-          <Message text={error} />
+          <Message text={error ?? incomplete} />
         </small>
       </>
     );
@@ -103,7 +103,7 @@ export function Backups({ stack }: { stack: string }) {
                         operation={{
                           kind: "volume.backup",
                           stack: b.stack,
-                          payload: { volumes: b.volumes.map(volumeKey) },
+                          payload: { volumes: b.volumes.map(volumeKey), confirm: b.awaitsConfirmation },
                         }}
                       />
                     )}

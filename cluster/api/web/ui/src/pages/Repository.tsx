@@ -1,5 +1,6 @@
 import { useRef, useState } from "preact/hooks";
 import { APIError, post } from "../api/client";
+import { useQuery } from "../api/query";
 import { type Entries, Field, Form, OpenDialog } from "../components/Form";
 
 async function repositorySpec(name: string, entries: Entries) {
@@ -15,9 +16,27 @@ async function repositorySpec(name: string, entries: Entries) {
   };
 }
 
+function download(name: string, text: string) {
+  const link = document.createElement("a");
+  link.href = URL.createObjectURL(new Blob([text], { type: "text/plain" }));
+  link.download = name;
+  link.click();
+}
+
+/** Returns the key of another repository, or a new one that the browser has saved. */
+async function chooseStateKey(repositories: { stateRecipient?: string }[]) {
+  const shared = repositories.find(({ stateRecipient }) => stateRecipient)?.stateRecipient;
+  if (shared) return shared;
+  const { recipient, file } = await post<{ recipient: string; file: string }>("/v1/repositories/state-key", {});
+  download("state-key.txt", file);
+  return recipient;
+}
+
 function RepositoryForm({ name }: { name: string }) {
   const [url, setURL] = useState("");
   const warnedAbout = useRef<string>(undefined);
+  const repositories = useQuery("repositories", {}).data ?? [];
+  const stateKey = useRef<string>(undefined);
   const submit = async (entries: Entries) => {
     const spec = await repositorySpec(name, entries);
     const { absent = {} } = await post<{ absent?: Record<string, string> }>("/v1/repositories/prepare", spec);
@@ -29,11 +48,19 @@ function RepositoryForm({ name }: { name: string }) {
           "To use it anyway, select Add again.",
       );
     }
-    return { kind: "repository.add", payload: { ...spec, absentSnapshots: Object.keys(absent) } };
+    stateKey.current ??= await chooseStateKey(repositories);
+    const payload = { ...spec, stateRecipient: stateKey.current, absentSnapshots: Object.keys(absent) };
+    return { kind: "repository.add", payload };
   };
   return (
     <Form title={`Add the backup repository ${name}`} label="Add" submit={submit}>
       <p>This opens a restic repository, and creates it if it does not exist.</p>
+      {!repositories.some(({ stateRecipient }) => stateRecipient) && (
+        <p class="banner warn">
+          Your browser downloads <code>state-key.txt</code>. Keep it outside the cluster: your secrets cannot be
+          restored without it.
+        </p>
+      )}
       <Field
         label="Location"
         name="url"

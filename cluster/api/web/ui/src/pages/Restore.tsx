@@ -10,11 +10,16 @@ function nameInSnapshot({ name, kind }: BackupVolume, stack: string) {
   return name.startsWith(prefix) ? `${kind}:${name.slice(prefix.length)}` : `named:${name}`;
 }
 
+/** Mirrors volumes.SplitReplica. */
+const replicaOf = (series = "") => series.replace(/\/?dir:.*/, "");
+
 /** Returns the volumes that a snapshot can restore. As in the CLI, data of another node's separate copy cannot. */
 export function volumesIn(snapshot: Snapshot, backup: Backup) {
   const node = backup.volumes[0]?.node;
   const isSeparate =
-    backup.replica === node || snapshot.replica === snapshot.nodeId || backup.rejectedNodes?.includes(snapshot.nodeId);
+    replicaOf(backup.replica) === node ||
+    replicaOf(snapshot.replica) === snapshot.nodeId ||
+    backup.rejectedNodes?.includes(snapshot.nodeId);
   if ((isSeparate && snapshot.nodeId !== node) || snapshot.repository !== backup.repository) return [];
   const hasOtherHostPaths = snapshot.nodeId !== node && snapshot.service !== backup.service;
   return backup.volumes
@@ -35,23 +40,29 @@ export function Restore({ snapshot, backups }: { snapshot: Snapshot; backups: Ba
     service: backup.service,
     volumes: volumesIn(snapshot, backup).map(volumeKey),
   }));
+  const restored = targets.flatMap((backup) => volumesIn(snapshot, backup));
+  const lacking = backups
+    .filter(({ service, replica }) => service === snapshot.service && replicaOf(replica) === replicaOf(snapshot.replica))
+    .flatMap(({ volumes }) => volumes)
+    .filter((volume) => !restored.includes(volume));
   const operation = { kind: isLost ? "volume.recover" : "volume.restore", stack, payload: { items } };
   return (
     <OpenDialog kind={operation.kind} label="Restore">
       <Confirm operation={operation} effect={{ data: targets }} subject={`${stack}/${targets[0]?.service}`} danger>
         {() => (
           <>
-            {targets
-              .flatMap((backup) => volumesIn(snapshot, backup))
-              .map(({ name }) => (
-                <p>
-                  <strong>{name}</strong> returns to {formatDateTime(snapshot.time)} (snapshot{" "}
-                  <code>{snapshot.id.slice(0, 8)}</code>, revision <CommitID revision={snapshot.revision} />
-                  ).
-                </p>
-              ))}
+            {restored.map(({ name }) => (
+              <p>
+                <strong>{name}</strong> returns to {formatDateTime(snapshot.time)} (snapshot{" "}
+                <code>{snapshot.id.slice(0, 8)}</code>, revision <CommitID revision={snapshot.revision} />
+                ).
+              </p>
+            ))}
+            {lacking.length > 0 && (
+              <p class="banner bad">This snapshot lacks {lacking.map(({ name }) => name).join(", ")}.</p>
+            )}
             <p class="banner warn">Later writes are discarded.</p>
-            {targets.some(({ inPlace }) => inPlace) ? (
+            {targets.some(({ inPlace, keepsCopy }) => inPlace && (isLost || !keepsCopy)) ? (
               <p class="banner bad">No copy of the current data on the host path is kept.</p>
             ) : isLost ? (
               <>

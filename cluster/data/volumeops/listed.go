@@ -1,0 +1,166 @@
+package volumeops
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/data/checkpointindex"
+	"github.com/gitopsd/gitopsd/cluster/disk/filelist"
+	"github.com/gitopsd/gitopsd/cluster/disk/treepatch"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+// This file lists the files of a large directory that its checkpoint does not copy, and restores such a checkpoint.
+
+// More entries of a checkpoint's directory.
+const (
+	listName      = "list"
+	selectionName = "selection"
+)
+
+// eachEntry visits what the list of a place has. A running program may remove entries meanwhile.
+func (p *place) eachEntry(ctx context.Context, visit func(filelist.Entry) error) error {
+	err := p.walkAll(ctx, func(f walkedFile) error {
+		if f.rel == "." || f.Mode().Type() == fs.ModeSocket {
+			return nil
+		}
+		return visit(filelist.Entry{
+			Name: f.rel, IsDir: f.IsDir(), Inode: f.stat().Ino, Size: f.Size(), Modified: f.ModTime().UnixNano(),
+		})
+	})
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return err
+}
+
+// list durably stores the list and the selection of a draft that has one.
+func (d *draft) list(ctx context.Context) error {
+	if d.Skipped != "" || !d.HasList {
+		return nil
+	}
+	return withPlaces([]*place{d.place}, func() (err error) {
+		f, err := os.Create(d.place.file(listName))
+		if err != nil {
+			return err
+		}
+		defer func() { err = errors.Join(err, f.Close()) }()
+		w := filelist.NewWriter(f)
+		err = d.place.eachEntry(ctx, func(e filelist.Entry) error {
+			d.clock.advance()
+			return w.Add(e)
+		})
+		if err == nil {
+			err = w.Flush()
+		}
+		if err == nil {
+			err = f.Sync()
+		}
+		if err != nil {
+			return err
+		}
+		return d.place.store(selectionName, d.selection)
+	})
+}
+
+// listedState is what has become of a directory since its checkpoint.
+type listedState struct {
+	selection
+	filelist.Changes // of the paths that are not copied
+}
+
+// compareList reads the whole directory, but no file.
+func compareList(ctx context.Context, p *place, c *state.Copy, progress func(int64)) (found listedState, err error) {
+	err = checkpointindex.WithPath(c.Path, func(data string) error {
+		home := place{work: filepath.Dir(data)}
+		if err := home.load(selectionName, &found.selection); err != nil {
+			return err
+		}
+		list, err := os.Open(home.file(listName))
+		if err != nil {
+			return err
+		}
+		defer list.Close()
+		comparison := filelist.Comparison{Since: c.Taken.Add(-clockTick), TimesOf: p.timesOf}
+		if err := comparison.Open(list); err != nil {
+			return err
+		}
+		err = p.eachEntry(ctx, func(e filelist.Entry) error {
+			progress(1)
+			return comparison.Add(e)
+		})
+		if err == nil {
+			found.Changes, err = comparison.Finish()
+		}
+		return err
+	})
+	copied := pathSet{}
+	for _, name := range found.Copied {
+		copied[name] = true
+	}
+	found.Lost = slices.DeleteFunc(found.Lost, copied.covers)
+	return found, err
+}
+
+// describeLoss says why a checkpoint can no longer restore its directory, or returns "". It names no file.
+func (s listedState) describeLoss(vol state.Volume) string {
+	if len(s.Lost) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("the checkpoint of %s has no copy of %s that changed since", vol.Name, state.Count(len(s.Lost), "file"))
+}
+
+// scope returns what a restore changes. Only an automatic one takes the new files for those of the failed version.
+func (s listedState) scope(isAutomatic bool) *treepatch.Scope {
+	if len(s.Lost) > 0 {
+		return &treepatch.Scope{Roots: s.Databases}
+	}
+	scope := &treepatch.Scope{Roots: s.Copied}
+	for _, from := range state.Keys(s.Moved) {
+		scope.Moves = append(scope.Moves, treepatch.Move{From: from, To: s.Moved[from]})
+	}
+	if isAutomatic {
+		scope.Roots = slices.Concat(s.Copied, s.New)
+		scope.Vacated = s.NewDirs
+	}
+	return scope
+}
+
+// scopeOf returns the paths that the restore of a copy with a list changes. It fails if the user has to decide.
+func (j *job) scopeOf(ctx context.Context, p *place, e checkpointindex.Entry) (scope *treepatch.Scope, err error) {
+	if e.Kind != state.CopyCheckpoint { // it has what such a restore replaced
+		err = checkpointindex.WithPath(e.Path, func(data string) error {
+			scope = new(treepatch.Scope)
+			return (&place{work: filepath.Dir(data)}).load(scopeName, scope)
+		})
+		return scope.Reversed(), err
+	}
+	found, err := compareList(ctx, p, &e.Copy, j.addProgress)
+	if err != nil {
+		return nil, fmt.Errorf("compare it with the list of its checkpoint: %w", err)
+	}
+	loss := found.describeLoss(p.vol)
+	if loss == "" || j.op.IsPartial {
+		return found.scope(j.op.Undoes != ""), nil
+	}
+	e.Outdated = loss
+	if j.keeper.store.Put(e) == nil {
+		_ = j.keeper.publish(ctx) // the sweeper tries again
+	}
+	if j.op.Undoes != "" {
+		return nil, errors.New(loss)
+	}
+	return nil, api.PartialRestoreError([]string{loss})
+}
+
+// hasChangedListed reports whether the files that a draft only lists may have changed.
+func hasChangedListed(ctx context.Context, d *draft) bool {
+	found, err := compareList(ctx, d.place, &d.Copy, func(int64) {})
+	return err != nil || len(found.New)+len(found.Moved)+len(found.Lost) > 0
+}
