@@ -19,7 +19,7 @@ import (
 const maxUnreadable = 100
 
 var (
-	unreadableSnapshot = regexp.MustCompile(`(?:failed to load snapshot |<snapshot/)([0-9a-f]{8,64})`)
+	unreadableSnapshot = regexp.MustCompile(`(?:failed to load snapshot |Load\w*\(<snapshot/)([0-9a-f]{8,64})`)
 	unknownSnapshot    = regexp.MustCompile(`no matching ID found`)
 )
 

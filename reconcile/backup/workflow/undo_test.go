@@ -85,7 +85,7 @@ func TestPlanAdviceAndCommandAgree(t *testing.T) {
 	printed := regexp.MustCompile("`gitopsctl rollback shop --with-data( --partial)?`")
 	for name, c := range map[string]struct{ text, lack string }{
 		"private database": {clientOfPg + pg, ""},
-		"large library":    {clientOfPg + " volume=large:/media" + pg, ""},
+		"other directory":  {clientOfPg + " volume=large:/media" + pg, "shop_large is too large"},
 		"large database":   {clientOfPg + strings.Replace(pg, "rows", "large", 1), "shop_large is too large"},
 		"shared database":  {clientOfPg + pg + wikiOfPg, "the database shop/pg is also used by wiki/wiki"},
 		"published database": {

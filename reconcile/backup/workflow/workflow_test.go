@@ -42,6 +42,9 @@ type world struct {
 	trace         []string                // starts of images, and phases that nodes worked on
 
 	isUnreachable bool // the repository is why it fails
+
+	isUploadSlow bool                  // that of a separate part does not end
+	uploaded     *volumes.PartSnapshot // its result, instead of a snapshot
 }
 
 type daily struct{}
@@ -184,8 +187,15 @@ func (w *world) runAgents() {
 			if op.Phase == w.hangs || (op.Phase == volumes.Loading && op.Parts[0].ReadyTask(w.view(), "shop") == nil) {
 				continue
 			}
+			isUpload := op.IsSeparateBackup() && op.Phase == volumes.Preparing
+			if isUpload && w.isUploadSlow {
+				continue
+			}
 			snapshot := volumes.PartSnapshot{ID: id, Time: cmp.Or(w.snapshotTime, w.now.Wall),
 				Dump: op.Parts[0].Policy.Consistency == manifest.ConsistencyDump}
+			if w.uploaded != nil && (isUpload || op.IsSeparateBackup() && op.Phase == volumes.Cleaning && w.uploaded.ID != "") {
+				snapshot = *w.uploaded
+			}
 			r := volumes.OperationReport{Phase: op.Phase, Done: true, Snapshots: map[int]volumes.PartSnapshot{0: snapshot}, Sizes: w.sizes}
 			for i := 1; i < len(op.Parts) && w.policy.Default; i++ {
 				r.Snapshots[i] = snapshot

@@ -6,7 +6,7 @@ export type Tone = (typeof tones)[number];
 
 const statusesByTone: Record<Tone, string> = {
   bad: "missing failed failing failure fail rolledback rollback stalled unhealthy unreachable gone error remove expired atrisk partlyrolledback canaryfailing",
-  warn: "outofsync blocked block waiting wait paused aborted stuck unready unknown warn drift overdue reconnecting trouble expiring refused unsaved awaitingpromotion",
+  warn: "outofsync blocked block waiting wait paused aborted stuck unready unknown warn drift overdue reconnecting trouble expiring refused unsaved incomplete awaitingpromotion",
   busy: "progressing updating monitoring starting pulling pending running joining replace update connecting open",
   neutral: "",
   good: "healthy synced deployed following alive complete success create recovered heal live saved inuse valid connected enforce",

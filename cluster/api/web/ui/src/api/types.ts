@@ -272,6 +272,9 @@ export interface Backup {
   replica?: string;
   volumes: BackupVolume[];
   inPlace?: boolean;
+  keepsCopy?: boolean;
+  incomplete?: string;
+  awaitsConfirmation?: boolean;
   nodeLost?: boolean;
   rejectedNodes?: string[];
   tooLarge?: string[];
@@ -567,7 +570,7 @@ export interface Responses {
   "volumes/status": DataStatus[];
   disk: { node: string; error?: string; uses: DiskUse[] }[];
   images: { node: string; error?: string; images: NodeImage[] }[];
-  repositories: { name: string }[];
+  repositories: { name: string; stateRecipient?: string }[];
   secrets: Secret[];
   values: { sets: (VariableScope & { variables: Variable[] | null })[] | null };
   standbys: Standby[];

@@ -42,7 +42,9 @@ export function Restore({ snapshot, backups }: { snapshot: Snapshot; backups: Ba
   }));
   const restored = targets.flatMap((backup) => volumesIn(snapshot, backup));
   const lacking = backups
-    .filter(({ service, replica }) => service === snapshot.service && replicaOf(replica) === replicaOf(snapshot.replica))
+    .filter(
+      ({ service, replica }) => service === snapshot.service && replicaOf(replica) === replicaOf(snapshot.replica),
+    )
     .flatMap(({ volumes }) => volumes)
     .filter((volume) => !restored.includes(volume));
   const operation = { kind: isLost ? "volume.recover" : "volume.restore", stack, payload: { items } };
