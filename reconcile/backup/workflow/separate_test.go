@@ -104,6 +104,7 @@ func TestLiveUploadIsFinishedInAStopIfItsNodeAsks(t *testing.T) {
 	for outcome, last := range map[volumes.PartSnapshot]string{
 		{ID: "live"}: liveUpload, {NeedsStop: true}: liveUpload + " snapshotting web:1",
 	} {
+		outcome.Time = w.now.Wall.Add(day)
 		w.trace, w.uploaded = nil, &outcome
 		w.run(day)
 		w.expect("measuring preparing snapshotting db:1 "+last, status.Healthy)
@@ -159,7 +160,10 @@ func TestBackupIsRepeatedWhenItsNodeReturns(t *testing.T) {
 }
 
 func TestDefaultBackupOfAnotherFormatIsAnnounced(t *testing.T) {
-	w := newWorld(t, unlimitedPolicy, "shop\n  db db:1 volume=data other-format")
+	w := newWorld(t, unlimitedPolicy, "shop\n  db db:1 volume=data")
+	w.expectNotice("")
+	_, release := coverage.Applied(w.view(), "shop")
+	w.view().ServiceSpec(release.Services["db"]).Containers[0].ScratchVolumes = true
 	w.expectNotice(catalog.BackupAnnounced)
 	w.run(day)
 	w.expectNotice("")
