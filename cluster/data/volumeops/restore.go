@@ -140,7 +140,7 @@ func (j *job) stageVolume(ctx context.Context, repo *restic.Repository, s api.Sn
 		err = j.stageFiles(ctx, repo, s, p, p.file(stagedName))
 	}
 	var scope *treepatch.Scope
-	if _, lacksRoom := errors.AsType[reserveError](err); lacksRoom && j.mayStageSome(p) {
+	if _, lacksRoom := errors.AsType[reserveError](err); lacksRoom && j.mayStageSome(s, p) {
 		scope, err = j.stageDiffering(ctx, repo, s, p)
 		staged.Suspect = joinWarnings(staged.Suspect, "the disk has no room for a second copy of "+p.vol.Name+", so only its "+
 			"databases and the files that were missing or had another size or time were restored; newer files stay")

@@ -9,14 +9,18 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/data/restic"
 	"github.com/gitopsd/gitopsd/cluster/disk/treepatch"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // This file restores a library whose disk has no room for a second copy. It downloads only the files that differ.
 
-// mayStageSome reports whether a place is a directory that may have some of its files already.
-func (j *job) mayStageSome(p *place) bool {
+// mayStageSome reports whether a place is a large directory that may have some of its files already.
+func (j *job) mayStageSome(s api.Snapshot, p *place) bool {
+	_, isSeparate := volumes.SplitReplica(s.Replica)
+	isLarge := isSeparate || s.DiskBytes[s.NameOf(p.vol)] > int64(manifest.LargeDirectory)
 	info, err := os.Lstat(p.path)
-	return err == nil && info.IsDir() && !p.vol.Kind.IsWorkCopy() && j.View().Format >= state.LargeDataFormat
+	return isLarge && err == nil && info.IsDir() && !p.vol.Kind.IsWorkCopy() && j.View().Format >= state.LargeDataFormat
 }
 
 // stageDiffering stages the databases of a place, and what it lacks or has with another size or time.

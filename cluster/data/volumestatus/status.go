@@ -174,6 +174,9 @@ func Notices(v *state.View, now plan.Now) (notices []api.Notice) {
 		if err := workflow.CheckRepository(v, policy.Repository, stack); err != nil {
 			why = state.Reason{ID: catalog.BackupFailed, Message: key + " cannot be backed up: " + err.Error()}
 			unreachable = ""
+			if _, exists := volumes.Repositories.Get(v, policy.Repository); !exists { // one cause for all its services
+				unreachable = policy.Repository
+			}
 		}
 		if why.ID != "" {
 			notices = append(notices, api.Notice{Stack: stack, Service: service, Reason: why, Repository: unreachable})

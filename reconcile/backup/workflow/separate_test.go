@@ -204,3 +204,13 @@ func TestRepositoryGetsAStateKeyAfterADay(t *testing.T) {
 		})
 	}
 }
+
+func TestMissingRepositoryIsOneCause(t *testing.T) {
+	w := newWorld(t, unlimitedPolicy, photoSite)
+	e, _ := volumes.Repositories.Get(w.view(), "nas")
+	w.apply(state.Item{volumes.Repositories.Delete("nas", e.Version)})
+	notices := volumestatus.Notices(w.view(), w.now)
+	if len(notices) != 2 || notices[0].Repository != "nas" || notices[1].Repository != "nas" {
+		t.Errorf("got %+v", notices)
+	}
+}
