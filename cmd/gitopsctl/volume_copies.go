@@ -30,7 +30,8 @@ data that gitopsd has deleted or replaced. Bring one back with volume recover, o
 volume discard. With -o wide, also show where its files are.
 
 With --files, list the new and changed host files that an undo or a restore has set aside, by their
-paths in the copy. File names stay on the node, so run that there, as root.
+paths in the copy. For the checkpoint of a large directory, list the changed files that it could not
+restore. File names stay on the node, so run that there, as root.
 
 Exit codes: 0 success, 2 error.`,
 		Example:           "  gitopsctl volume copies shop",
@@ -67,7 +68,7 @@ func (c *cli) listHostFiles(ctx context.Context, id string) error {
 	if err = cmp.Or(c.only(), err); err != nil {
 		return err
 	}
-	if len(found) == 0 || found[0].FileList == "" {
+	if found = slices.DeleteFunc(found, func(d api.DataCopy) bool { return d.FileList == "" }); len(found) == 0 {
 		return fmt.Errorf("there is no copy %q of replaced data: see `gitopsctl volume copies`", id)
 	}
 	var paths []string
@@ -80,8 +81,12 @@ func (c *cli) listHostFiles(ctx context.Context, id string) error {
 		if err != nil {
 			unread = fmt.Errorf("cannot list the files of %s: %w; run this on %s, as root", d.Data, err, d.Node)
 		}
+		base := d.Path
+		if d.Kind == state.CopyCheckpoint { // it has no such files
+			base = d.Data
+		}
 		for name := range strings.FieldsFuncSeq(string(names), func(r rune) bool { return r == 0 }) {
-			paths = append(paths, filepath.Join(d.Path, name))
+			paths = append(paths, filepath.Join(base, name))
 		}
 	}
 	if c.structured() {

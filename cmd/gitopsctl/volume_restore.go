@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 )
 
 func (c *cli) volumeRestoreCmd() *cobra.Command {
@@ -161,7 +162,7 @@ func (c *cli) rollBackWithData(ctx context.Context, op api.Operation, yes, parti
 	if err != nil {
 		return err
 	}
-	if len(plan.Lacks) > 0 && !partial {
+	if volumes.NeedsPartial(plan.Lacks) && !partial {
 		return api.PartialRestoreError(plan.Lacks)
 	}
 	loss := fmt.Sprintf("rolling back to %s sets aside all writes to %s since %s",

@@ -1,6 +1,7 @@
 package volumes
 
 import (
+	"slices"
 	"strings"
 	"time"
 
@@ -83,6 +84,14 @@ type SnapshotUse struct {
 // OperationID returns the prefix of the IDs of the volume operations that a request starts.
 func OperationID(request string) string {
 	return manifest.Hash(strings.TrimRight(request, "+"))[:12]
+}
+
+// OnlyDatabases ends the description of a checkpoint whose listed files have changed.
+const OnlyDatabases = "so only the databases in it can be restored"
+
+// NeedsPartial reports whether a restore is certain to lack data. Listed files may be back, so their node looks again.
+func NeedsPartial(lacks []string) bool {
+	return slices.ContainsFunc(lacks, func(lack string) bool { return !strings.HasSuffix(lack, OnlyDatabases) })
 }
 
 // DataRollback describes a rollback with data.

@@ -110,9 +110,11 @@ func (j *job) stageCopy(ctx context.Context, part volumes.Part) (volumes.PartSna
 		staged.ReplacesNothing = !exists(p.path)
 		var scope *treepatch.Scope
 		if e.HasList {
-			if scope, err = j.scopeOf(ctx, p, e); err != nil {
+			var loss string
+			if scope, loss, err = j.scopeOf(ctx, p, e); err != nil {
 				return err
 			}
+			staged.Suspect = joinWarnings(staged.Suspect, loss)
 		}
 		if p.staysInPlace(e.LeftOut) || e.HasList {
 			// The replaced data shares its unchanged files with the copy if they have one home.
@@ -272,7 +274,7 @@ func (s *service) recoverCopy(ctx context.Context, r feature.Request, ref api.Co
 	if selected[0].Kind == state.CopyContainer {
 		return s.requestFiles(ctx, r, selected[0])
 	}
-	if lacks := checkpoint.LackingParts(s.View(), ref.ID); len(lacks) > 0 && ref.Data == "" && !ref.Partial {
+	if lacks := checkpoint.LackingParts(s.View(), ref.ID); volumes.NeedsPartial(lacks) && ref.Data == "" && !ref.Partial {
 		return api.Result{}, api.PartialRestoreError(lacks)
 	}
 	op, records, err := workflow.PlanCopyRestore(s.View(), selected)

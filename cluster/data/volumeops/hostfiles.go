@@ -18,7 +18,7 @@ import (
 const fileListName = "files"
 
 func fileListOf(c *state.Copy) string {
-	if c.Kind != state.CopyReplaced {
+	if c.Kind != state.CopyReplaced && !c.HasList {
 		return ""
 	}
 	return filepath.Join(filepath.Dir(c.Path), fileListName)

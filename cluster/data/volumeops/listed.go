@@ -8,12 +8,14 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/data/checkpointindex"
 	"github.com/gitopsd/gitopsd/cluster/disk/filelist"
 	"github.com/gitopsd/gitopsd/cluster/disk/treepatch"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 )
 
 // This file lists the files of a large directory that its checkpoint does not copy, and restores such a checkpoint.
@@ -109,11 +111,27 @@ func compareList(ctx context.Context, p *place, c *state.Copy, progress func(int
 }
 
 // describeLoss says why a checkpoint can no longer restore its directory, or returns "". It names no file.
-func (s listedState) describeLoss(vol state.Volume) string {
+func (s listedState) describeLoss(c *state.Copy) string {
 	if len(s.Lost) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("the checkpoint of %s has no copy of %s that changed since", vol.Name, state.Count(len(s.Lost), "file"))
+	return fmt.Sprintf("the checkpoint of %s has no copy of %s that changed since (see `gitopsctl volume copies --files %s`), %s",
+		c.Volume.Name, state.Count(len(s.Lost), "file"), c.ID, volumes.OnlyDatabases)
+}
+
+// recordLoss keeps the result of a comparison for the advice, and the names for the user.
+func (j *job) recordLoss(ctx context.Context, e checkpointindex.Entry, found listedState) {
+	loss := found.describeLoss(&e.Copy)
+	_ = checkpointindex.WithPath(e.Path, func(data string) error { // a full disk must not prevent the restore
+		return os.WriteFile(filepath.Join(filepath.Dir(data), fileListName), []byte(strings.Join(found.Lost, "\x00")), 0o600)
+	})
+	if loss == e.Outdated {
+		return
+	}
+	e.Outdated = loss
+	if j.keeper.store.Put(e) == nil {
+		_ = j.keeper.publish(ctx) // the sweeper tries again
+	}
 }
 
 // scope returns what a restore changes. Only an automatic one takes the new files for those of the failed version.
@@ -132,31 +150,29 @@ func (s listedState) scope(isAutomatic bool) *treepatch.Scope {
 	return scope
 }
 
-// scopeOf returns the paths that the restore of a copy with a list changes. It fails if the user has to decide.
-func (j *job) scopeOf(ctx context.Context, p *place, e checkpointindex.Entry) (scope *treepatch.Scope, err error) {
+// scopeOf returns the paths that the restore of a copy with a list changes, and why those are not all. It fails if
+// the user has to decide.
+func (j *job) scopeOf(ctx context.Context, p *place, e checkpointindex.Entry) (scope *treepatch.Scope, loss string, err error) {
 	if e.Kind != state.CopyCheckpoint { // it has what such a restore replaced
 		err = checkpointindex.WithPath(e.Path, func(data string) error {
 			scope = new(treepatch.Scope)
 			return (&place{work: filepath.Dir(data)}).load(scopeName, scope)
 		})
-		return scope.Reversed(), err
+		return scope.Reversed(), "", err
 	}
 	found, err := compareList(ctx, p, &e.Copy, j.addProgress)
 	if err != nil {
-		return nil, fmt.Errorf("compare it with the list of its checkpoint: %w", err)
+		return nil, "", fmt.Errorf("compare it with the list of its checkpoint: %w", err)
 	}
-	loss := found.describeLoss(p.vol)
+	j.recordLoss(ctx, e, found)
+	loss = found.describeLoss(&e.Copy)
 	if loss == "" || j.op.IsPartial {
-		return found.scope(j.op.Undoes != ""), nil
-	}
-	e.Outdated = loss
-	if j.keeper.store.Put(e) == nil {
-		_ = j.keeper.publish(ctx) // the sweeper tries again
+		return found.scope(j.op.Undoes != ""), loss, nil
 	}
 	if j.op.Undoes != "" {
-		return nil, errors.New(loss)
+		return nil, loss, errors.New(loss)
 	}
-	return nil, api.PartialRestoreError([]string{loss})
+	return nil, loss, api.PartialRestoreError([]string{loss})
 }
 
 // hasChangedListed reports whether the files that a draft only lists may have changed.

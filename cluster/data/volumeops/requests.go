@@ -148,7 +148,7 @@ func (s *service) startRollback(ctx context.Context, r feature.Request, in api.V
 	if err != nil {
 		return api.Result{}, err
 	}
-	if len(plan.Lacks) > 0 && !in.Partial {
+	if volumes.NeedsPartial(plan.Lacks) && !in.Partial {
 		return api.Result{}, api.PartialRestoreError(plan.Lacks)
 	}
 	if plan.Backup != in.ID {

@@ -17,6 +17,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/disk/openfiles"
 	"github.com/gitopsd/gitopsd/reconcile/backup/workflow"
 	"github.com/gitopsd/gitopsd/reconcile/volumes"
+	"github.com/gitopsd/gitopsd/sync/plain/ctxtime"
 )
 
 // This file makes a backup read only the files that may have changed. restic goes by timestamps, which miss some writes
@@ -61,8 +62,13 @@ func (j *job) backUpChanges(ctx context.Context, repo *restic.Repository, s *api
 		ahead.observe(places)
 	}
 	in := restic.Input{Parent: cmp.Or(ahead.parent, workflow.ParentOf(j.View(), j.op.Stack, part))}
+	ahead.hasMarks = false
 	if slices.ContainsFunc(places, func(p *place) bool { return ahead.markForReading(ctx, p) != nil }) {
 		in = restic.Input{Reread: true}
+	}
+	if s.Trigger == workflow.Preupload && ahead.hasMarks && ahead.areTimesReliable { // or the stop would read them again
+		ctxtime.Sleep(ctx, coarsestTimestamp+clockTick)
+		ahead.settled, ahead.areTimesReliable = settle(places)
 	}
 	return j.backUpFiles(ctx, repo, s, places, in)
 }
@@ -72,7 +78,10 @@ func (j *job) backUpChanges(ctx context.Context, repo *restic.Repository, s *api
 func (h *headStart) markForReading(ctx context.Context, p *place) (failure error) {
 	isSecondPass := h.parent != ""
 	trustsTimes := isSecondPass && h.areTimesReliable
-	mark := func(f walkedFile) { failure = cmp.Or(failure, advanceChangeTime(f)) }
+	mark := func(f walkedFile) {
+		h.hasMarks = true
+		failure = cmp.Or(failure, advanceChangeTime(f))
+	}
 	databases := pathSet{}
 	err := p.walk(ctx, func(f walkedFile) error {
 		_, isWritten := h.written[f.inode()]

@@ -44,6 +44,7 @@ var returnTimeout = 5 * time.Minute
 type headStart struct {
 	settled          time.Time // files that last changed before this time need no second reading
 	areTimesReliable bool      // that holds for mapped files too
+	hasMarks         bool      // the last pass has advanced a change time
 	// written has the files that were open for writing then, and whether they were mapped.
 	written map[openfiles.Inode]bool
 	parent  string                      // the snapshot from before the stop

@@ -329,7 +329,7 @@ func (j *job) checkUndo(ctx context.Context) error {
 			w.object(why)
 		}
 		if e, _ := j.keeper.store.Get(d.ID, d.Volume); e.HasList && j.op.Phase == volumes.Preparing { // the restore checks again
-			if _, err := j.scopeOf(ctx, d.place, e); err != nil {
+			if _, _, err := j.scopeOf(ctx, d.place, e); err != nil {
 				w.object(withoutFileName(err).Error())
 			}
 		}

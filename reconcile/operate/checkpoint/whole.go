@@ -156,6 +156,9 @@ func RestoreWarnings(v *state.View, c *state.Copy) (warnings []string) {
 	if others := migration.OtherWriters(v, key); others != "" && c.Kind != state.CopyContainer {
 		warnings = append(warnings, "this stops "+key+" and also sets aside the writes of "+others)
 	}
+	if c.HasList && c.Kind == state.CopyCheckpoint {
+		warnings = append(warnings, "the new files in "+c.Volume.Name+" stay, because its checkpoint only lists most of its files")
+	}
 	if c.HasUnloggedTables {
 		warnings = append(warnings, "the unlogged tables of "+key+" will be empty, because it was copied while it ran")
 	}
