@@ -13,8 +13,17 @@ const (
 	roomPerFile = 64 << 10
 )
 
-// checkRoom fails if the disk cannot take a version. A copy is updated only after its old task has stopped, so that
-// task keeps running if this is known before.
+// CheckRoom fails if the disk cannot take a version of a mount. A copy is updated only after its old task has stopped,
+// so that task keeps running if this is known before.
+func (s *Store) CheckRoom(k Key, v Version) error {
+	copies, unlock, err := s.open(s.dirOf(k))
+	defer unlock()
+	if err != nil || len(copies) == 0 {
+		return err
+	}
+	return copies[len(copies)-1].checkRoom(v)
+}
+
 func (c *workCopy) checkRoom(v Version) error {
 	var disk unix.Statfs_t
 	if v.Digest == c.Digest {

@@ -181,11 +181,6 @@ func (s *Store) Acquire(r Request, tasks Tasks) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if _, isRestart := c.Tasks[r.Task]; !isRestart {
-		if err := c.checkRoom(r.Version); err != nil {
-			return "", err
-		}
-	}
 	if err := c.takeCarried(); err != nil {
 		return "", err
 	}
