@@ -36,7 +36,7 @@ func (j *job) stageDiffering(ctx context.Context, repo *restic.Repository, s api
 	var bytes int64
 	root := s.Volumes[s.NameOf(p.vol)]
 	err := repo.Walk(ctx, s.ID, root, func(rel string, node restic.Node) {
-		if !differing.covers(rel) && !matchesNode(filepath.Join(p.path, rel), node) {
+		if !differing.covers(rel) && !matchesNode(filepath.Join(p.outside(p.path), rel), node) {
 			differing[rel] = true
 			if marksDatabaseDirectory(rel) {
 				differing[filepath.Dir(rel)] = true

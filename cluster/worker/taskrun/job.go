@@ -60,6 +60,9 @@ func (j *Job) Perform(ctx context.Context) Result {
 	if err := j.checkData(); err != nil {
 		return Result{Err: err}
 	}
+	if err := j.checkRoom(ctx); err != nil {
+		return Result{Err: err}
+	}
 	switch j.Action.Verb {
 	case converge.Pull:
 		return j.prepareData(ctx, j.fetchInputs(ctx, j.Pull(ctx)))

@@ -11,10 +11,10 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// fetchInputs follows the pull of a successor. Its containers may be created only once the old ones are gone, and the
-// server of a listed task may be out of reach by then.
+// fetchInputs follows the pull of a listed task. Its containers may be created only once the old ones are gone, and
+// its server may be out of reach by then.
 func (j *Job) fetchInputs(ctx context.Context, out Result) Result {
-	if j.Task.Desired != state.DesiredReady {
+	if j.Task.Spec.Node == "" || j.Task.Desired != state.DesiredReady {
 		return out
 	}
 	for i := 0; out.Err == nil && i < len(j.Task.Spec.Containers); i++ {
@@ -27,17 +27,6 @@ func (j *Job) fetchInputs(ctx context.Context, out Result) Result {
 }
 
 func (j *Job) fetchInputsOf(ctx context.Context, c *manifest.Container) error {
-	for _, m := range c.AllMounts() {
-		if !m.Checkout {
-			continue
-		}
-		if err := j.WorkCopies.CheckRoom(WorkCopyKey(j.Task.Stack, m), j.versionOf(ctx, c, m)); err != nil {
-			return fmt.Errorf("mount %s: %w", m.Target, err)
-		}
-	}
-	if j.Task.Spec.Node == "" {
-		return nil
-	}
 	for _, m := range append(slices.Clip(c.Mounts), manifest.Mount{Target: "seccomp", Digest: c.SeccompDigest()}) {
 		if m.Digest == "" {
 			continue

@@ -16,6 +16,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/placement/team"
+	"github.com/gitopsd/gitopsd/reconcile/service/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -209,6 +210,25 @@ func (h *Host) RecordWorkCopy(ctx context.Context, view *state.View, s writablem
 	}
 	if !s.WasRecorded && (len(item) > 0 || view.Volumes.Ref(state.VolumeKey(vol.Node, vol.Kind, vol.Name)) != nil) {
 		return h.WorkCopies.MarkRecorded(s.Key)
+	}
+	return nil
+}
+
+// checkRoom keeps a successor from being reported as prepared while its written mounts cannot take its files.
+func (j *Job) checkRoom(ctx context.Context) error {
+	isPreparation := slices.Contains([]converge.Verb{converge.Pull, converge.Attach, converge.Create}, j.Action.Verb)
+	if !isPreparation || j.Task.Desired != state.DesiredReady {
+		return nil
+	}
+	for _, c := range j.Task.Spec.StartOrder() {
+		for _, m := range c.AllMounts() {
+			if !m.Checkout {
+				continue
+			}
+			if err := j.WorkCopies.CheckRoom(WorkCopyKey(j.Task.Stack, m), j.versionOf(ctx, c, m)); err != nil {
+				return fmt.Errorf("mount %s: %w", m.Target, err)
+			}
+		}
 	}
 	return nil
 }

@@ -58,6 +58,9 @@ func (p *taskPlanner) planCreate(rep state.Report, attempt, streak, failures int
 	switch {
 	case isDeferred && p.a.AwaitsClients:
 		return p.planAttach(rep)
+	case isDeferred && !hasFetched && lookup.HasMount(&p.a.Spec, func(m manifest.Mount) bool { return m.Checkout }):
+		p.emit(Pull, Action{}) // it checks that the disk has room for the new files
+		return rep
 	case isDeferred && p.a.Spec.Node != "" && !hasFetched:
 		p.emit(Pull, Action{}) // a listed task must need nothing more of other machines once the old one stops
 		return rep
