@@ -313,7 +313,8 @@ func (j *job) clean(ctx context.Context, index int, part volumes.Part) error {
 	case kind == volumes.Restore:
 		finishErr := j.finishRestore(ctx, part)
 		listErr := j.listOldData(ctx, part)
-		return errors.Join(finishErr, listErr, os.RemoveAll(j.proofMarker()))
+		markerErr := os.RemoveAll(j.proofMarker())
+		return errors.Join(finishErr, listErr, markerErr)
 	case j.op.Rehearse:
 		return j.removeRehearsal(ctx, part)
 	case j.op.Extract != "":

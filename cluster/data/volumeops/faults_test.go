@@ -483,7 +483,8 @@ func (s *testSite) expectWholeSnapshots() {
 		if op.Kind == volumes.Restore {
 			want = s.saved[snapshot.Service]
 		}
-		if err != nil || got != want {
+		isOfEarlierAttempt := op.IsRepeat && snapshot.Operation != op.ID // its task has written again since
+		if err != nil || got != want && !isOfEarlierAttempt {
 			s.Errorf("snapshot %s has %q, want %q: %v", snapshot.ID, got, want, err)
 		}
 		isMissing = isMissing && snapshot.ID != op.Parts[0].Snapshot.ID

@@ -80,7 +80,8 @@ func (h *headStart) markForReading(ctx context.Context, p *place) (failure error
 	trustsTimes := isSecondPass && h.areTimesReliable
 	mark := func(f walkedFile) {
 		h.hasMarks = true
-		failure = cmp.Or(failure, advanceChangeTime(f))
+		err := advanceChangeTime(ctx, f)
+		failure = cmp.Or(failure, err)
 	}
 	databases := pathSet{}
 	err := p.walk(ctx, func(f walkedFile) error {
@@ -102,7 +103,7 @@ func (h *headStart) markForReading(ctx context.Context, p *place) (failure error
 }
 
 // advanceChangeTime makes restic read a file again. No program writes to one on a read-only file system.
-func advanceChangeTime(f walkedFile) error {
+func advanceChangeTime(ctx context.Context, f walkedFile) error {
 	const attempts = 3
 	for range attempts {
 		err := f.root.Chtimes(f.name, time.Now(), time.Time{})
@@ -116,7 +117,7 @@ func advanceChangeTime(f walkedFile) error {
 		case err != nil || after.Sys().(*syscall.Stat_t).Ctim != f.stat().Ctim:
 			return err
 		}
-		time.Sleep(clockTick)
+		ctxtime.Sleep(ctx, clockTick)
 	}
 	return errors.New("the change time is too coarse")
 }

@@ -140,7 +140,7 @@ func (j *job) inspectUpload(ctx context.Context, part volumes.Part, ahead *headS
 		databases.addDatabase(f)
 		isMapped, isOpen := ahead.written[f.inode()]
 		if isOpen {
-			_ = advanceChangeTime(f) // for the next reading
+			_ = advanceChangeTime(ctx, f) // for the next reading
 		}
 		found.isRewritten = found.isRewritten || isMapped || p.isRewritten(f, began)
 		return true

@@ -149,14 +149,10 @@ func describeBackup(c *coverage.Index, row *api.DataStatus, now plan.Now, item D
 		row.Detail = "repository " + part.Policy.Repository + " lacks the last snapshot"
 	case result.Suspect != "":
 		row.Detail = "the last backup may be unusable: " + result.Suspect
-	case pending.Problem != "" && row.LastBackup.IsZero():
-		row.State, row.Detail = api.DataUnsaved, pending.String()
-	case pending.Problem != "":
-		row.Detail = pending.String()
 	case row.LastBackup.IsZero() || !isSaved:
-		row.State, row.Detail = api.DataUnsaved, "none yet; run `gitopsctl volume backup "+item.Stack+"`"
+		row.State, row.Detail = api.DataUnsaved, cmp.Or(pending.String(), "none yet; run `gitopsctl volume backup "+item.Stack+"`")
 	default:
-		row.Detail = cmp.Or(doubt.Message, describeRisk(&e.Value, key, part, result, now, gap, fix))
+		row.Detail = cmp.Or(pending.String(), doubt.Message, describeRisk(&e.Value, key, part, result, now, gap, fix))
 		if row.Detail == "" {
 			row.State = api.DataSaved
 		}
