@@ -353,7 +353,7 @@ func (j *job) proofMarker() string {
 // stageUndo prepares an automatic restore only after the stop. The evidence is complete by then, so the part that takes
 // time can continue after a power cut.
 func (j *job) stageUndo(ctx context.Context) (err error) {
-	if j.op.Undoes == "" || j.hasBegunSwap() {
+	if j.op.Undoes == "" || j.interrupted && j.hasBegunSwap() {
 		return nil
 	}
 	if err := os.MkdirAll(j.proofMarker(), 0o700); err != nil {
