@@ -65,7 +65,7 @@ type Comparison struct {
 
 	decoder                   *gob.Decoder
 	next                      Entry
-	missing, added, different []Entry //inplace:ok they never leave this type
+	missing, added, different []Entry
 }
 
 // Open reads the first entry of a list.

@@ -159,7 +159,7 @@ func (c *Index) sharers(stack string, part volumes.Part, vol state.Volume) []Mem
 	if part.IsShared {
 		claimants = c.sharedClaimants
 	}
-	return slices.DeleteFunc(claimants(part.Source, vol), func(m Member) bool {
+	return slices.DeleteFunc(slices.Clone(claimants(part.Source, vol)), func(m Member) bool {
 		isOwn := m.Key() == state.ServiceKey(stack, part.Service)
 		return !isOwn && (!part.Policy.Default || !m.Spec.Backup.Default)
 	})
