@@ -83,7 +83,9 @@ func (j *job) checkDisks() error {
 func (j *job) backUp(ctx context.Context, index int, part volumes.Part) (taken volumes.PartSnapshot, err error) {
 	stopped, early := part.Policy.Consistency == manifest.ConsistencyStopped, j.op.Phase == volumes.Preparing
 	isUploading := j.op.Phase == volumes.Uploading
-	if early && !stopped && !part.IsSeparate() || isUploading && !part.Snapshot.IsPending {
+	hasNoFirstPass := early && !stopped && !part.IsSeparate()
+	isUploaded := isUploading && !part.Snapshot.IsPending
+	if hasNoFirstPass || isUploaded {
 		return part.Snapshot, nil
 	}
 	s := j.describe(part)

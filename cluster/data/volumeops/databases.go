@@ -68,8 +68,9 @@ func (s pathSet) roots() []string {
 
 // addDatabase adds the database that an entry reveals, if any: its directory, or the file with its journals.
 func (s pathSet) addDatabase(f walkedFile) {
+	isKnown := len(s) > 0 && s.covers(f.rel)
 	switch {
-	case !f.Mode().IsRegular() || len(s) > 0 && s.covers(f.rel) || !isDatabaseFile(f.root, f.name, f.Size()):
+	case !f.Mode().IsRegular() || isKnown || !isDatabaseFile(f.root, f.name, f.Size()):
 	case f.rel == "." || marksDatabaseDirectory(f.name):
 		s[path.Dir(f.rel)] = true
 	default:

@@ -226,7 +226,8 @@ func (j *job) revert(ctx context.Context, p *place) error {
 
 // apply changes the paths of a journal durably.
 func (p *place) apply(ctx context.Context, patch *treepatch.Patch, journal patchJournal) error {
-	if err := patch.Apply(ctx, journal.Paths); err != nil || len(journal.Paths) == 0 && patch.Scope == nil {
+	changesNothing := len(journal.Paths) == 0 && patch.Scope == nil
+	if err := patch.Apply(ctx, journal.Paths); err != nil || changesNothing {
 		return err
 	}
 	_, err := p.flush()

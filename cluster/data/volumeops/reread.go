@@ -87,7 +87,9 @@ func (h *headStart) markForReading(ctx context.Context, p *place) (failure error
 	err := p.walk(ctx, func(f walkedFile) error {
 		_, isWritten := h.written[f.inode()]
 		isUnsettled := !time.Unix(f.stat().Ctim.Unix()).Before(h.settled)
-		if !f.IsDir() && (isSecondPass && isUnsettled || !trustsTimes && isWritten) {
+		hasChangedMeanwhile := isSecondPass && isUnsettled
+		mayHideWrites := !trustsTimes && isWritten
+		if !f.IsDir() && (hasChangedMeanwhile || mayHideWrites) {
 			mark(f)
 		}
 		if !trustsTimes {

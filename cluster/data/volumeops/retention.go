@@ -24,7 +24,8 @@ func (j *job) expire(ctx context.Context, index int, part volumes.Part) error {
 	hasRules := policy.KeepLast > 0 || policy.KeepWithin > 0
 	preuploaded := policy.Consistency == manifest.ConsistencyStopped && !j.op.Cold
 	lacksData := part.Snapshot.Suspect != "" && (part.Snapshot.Dump || part.Snapshot.Bytes == 0 || part.FormerPath != "")
-	hasWork := hasRules && !lacksData || preuploaded || part.IsSeparate()
+	mayExpire := hasRules && !lacksData
+	hasWork := mayExpire || preuploaded || part.IsSeparate()
 	if !succeeded || !hasWork {
 		return nil
 	}

@@ -107,7 +107,8 @@ func (j *job) uploadLive(
 		return taken, err
 	}
 	found := ahead.found
-	if !mayStop || !hasDatabase && found.size.DatabaseBytes == 0 && !found.isRewritten && !hasVanishedFiles {
+	isConsistent := !hasDatabase && found.size.DatabaseBytes == 0 && !found.isRewritten && !hasVanishedFiles
+	if !mayStop || isConsistent {
 		j.sizes = map[string]volumes.Size{volumes.Key(part.Volumes[0]): found.size}
 		return volumes.PartSnapshot{ID: s.ID, Time: s.Time, Bytes: s.Bytes, Suspect: j.checkFiles(part, found.survey)}, nil
 	}
