@@ -88,6 +88,7 @@ type draft struct {
 	hasBegun   bool
 	// selection is set if only some files are copied.
 	selection *selection
+	listing   listing
 	clock     *copyClock // of the task that is copying it
 	deaths    int        // of earlier agents, while they were copying it
 }
@@ -254,7 +255,7 @@ func (k *keeper) checkpoint(ctx context.Context, request api.CheckpointRequest) 
 		return ctx.Err()
 	}
 	for _, d := range drafts {
-		if d.Skipped == "" {
+		if d.fail(d.relist(ctx)); d.Skipped == "" {
 			d.fail(withPlaces([]*place{d.place}, func() error { return d.mirror.Sync(d.data) }))
 		}
 	}

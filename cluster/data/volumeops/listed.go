@@ -1,14 +1,18 @@
 package volumeops
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/data/checkpointindex"
@@ -54,8 +58,12 @@ func (d *draft) list(ctx context.Context) error {
 		}
 		defer func() { err = errors.Join(err, f.Close()) }()
 		w := filelist.NewWriter(f)
+		d.listing = listing{began: time.Now().Add(-clockTick), dirs: map[string]int64{".": math.MaxInt64}}
 		err = d.place.eachEntry(ctx, func(e filelist.Entry) error {
 			d.clock.advance()
+			if e.IsDir {
+				d.listing.dirs[e.Name] = e.Modified
+			}
 			return w.Add(e)
 		})
 		if err == nil {
@@ -69,6 +77,57 @@ func (d *draft) list(ctx context.Context) error {
 		}
 		return d.place.store(selectionName, d.selection)
 	})
+}
+
+// listing is what a draft remembers of its list.
+type listing struct {
+	began time.Time
+	dirs  map[string]int64 // the time of the last change, by relative path
+}
+
+// relistLimit is how long the search for files that came after the list may add to the downtime.
+const relistLimit = time.Second
+
+// findLater returns the entries that were added since the listing. It begins with the directories that were last in use.
+func (l listing) findLater(ctx context.Context, p *place) (later []filelist.Entry) {
+	ctx, cancel := context.WithTimeout(ctx, relistLimit)
+	defer cancel()
+	hasChanged := func(name string) bool {
+		times, exists := p.timesOf(name)
+		return exists && !times.Changed.Before(l.began)
+	}
+	newestFirst := func(a, b string) int { return cmp.Compare(l.dirs[b], l.dirs[a]) }
+	for _, dir := range slices.SortedFunc(maps.Keys(l.dirs), newestFirst) {
+		if ctx.Err() != nil {
+			break
+		}
+		if !hasChanged(dir) {
+			continue
+		}
+		_ = p.below(dir).eachEntry(ctx, func(e filelist.Entry) error { // the comparison reports what cannot be read
+			isInNewDir := strings.Contains(e.Name, "/")
+			e.Name = filepath.Join(dir, e.Name)
+			if _, isListed := l.dirs[e.Name]; isListed && e.IsDir {
+				return fs.SkipDir
+			}
+			if isInNewDir || hasChanged(e.Name) {
+				later = append(later, e)
+			}
+			return nil
+		})
+	}
+	return later
+}
+
+// relist adds to the list of a draft what the old version has stored since.
+func (d *draft) relist(ctx context.Context) error {
+	if d.Skipped != "" || !d.HasList {
+		return nil
+	}
+	if d.selection.Later = d.listing.findLater(ctx, d.place); len(d.selection.Later) == 0 {
+		return nil
+	}
+	return withPlaces([]*place{d.place}, func() error { return d.place.store(selectionName, d.selection) })
 }
 
 // listedState is what has become of a directory since its checkpoint.
@@ -89,7 +148,7 @@ func compareList(ctx context.Context, p *place, c *state.Copy, progress func(int
 			return err
 		}
 		defer list.Close()
-		comparison := filelist.Comparison{Since: c.Taken.Add(-clockTick), TimesOf: p.timesOf}
+		comparison := filelist.Comparison{Since: c.Taken.Add(-clockTick), TimesOf: p.timesOf, Later: found.Later}
 		if err := comparison.Open(list); err != nil {
 			return err
 		}

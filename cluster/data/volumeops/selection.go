@@ -5,6 +5,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/gitopsd/gitopsd/cluster/disk/filelist"
 	"github.com/gitopsd/gitopsd/cluster/disk/volume"
 	"github.com/gitopsd/gitopsd/reconcile/operate/checkpoint"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -28,6 +29,8 @@ const (
 type selection struct {
 	Copied    []string
 	Databases []string // those of them that a partial restore brings back
+	// Later has the entries that came between the listing and the last pass.
+	Later []filelist.Entry
 }
 
 // findObstacle returns why a place can have no checkpoint of any size, or "".

@@ -62,25 +62,44 @@ type Comparison struct {
 	Since time.Time
 	// TimesOf returns false if the live tree has no such entry.
 	TimesOf func(name string) (Times, bool)
+	// Later has entries that were added or changed after the listing, and before Since.
+	Later []Entry
 
 	decoder                   *gob.Decoder
-	next                      Entry
+	decoded, next             Entry
 	missing, added, different []Entry
 }
 
 // Open reads the first entry of a list.
 func (c *Comparison) Open(list io.Reader) error {
 	c.decoder = gob.NewDecoder(bufio.NewReader(list))
+	c.Later = slices.SortedFunc(slices.Values(c.Later), func(a, b Entry) int { return compareNames(a.Name, b.Name) })
+	if err := c.decode(); err != nil {
+		return err
+	}
 	return c.advance()
 }
 
-func (c *Comparison) advance() error {
-	c.next = Entry{}
-	err := c.decoder.Decode(&c.next)
+func (c *Comparison) decode() error {
+	c.decoded = Entry{}
+	err := c.decoder.Decode(&c.decoded)
 	if errors.Is(err, io.EOF) {
 		return io.ErrUnexpectedEOF
 	}
 	return err
+}
+
+// advance merges the list with the later entries.
+func (c *Comparison) advance() error {
+	c.next = c.decoded
+	hasEnded := c.decoded.Name == ""
+	if len(c.Later) > 0 && (hasEnded || compareNames(c.Later[0].Name, c.decoded.Name) <= 0) {
+		c.next, c.Later = c.Later[0], c.Later[1:]
+	}
+	if hasEnded || c.next.Name != c.decoded.Name {
+		return nil
+	}
+	return c.decode()
 }
 
 // Add takes the next entry of the live tree, in the order of the list.

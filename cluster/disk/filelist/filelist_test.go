@@ -37,8 +37,8 @@ func encode(t *testing.T) []byte {
 	return list.Bytes()
 }
 
-func compare(list []byte, live []liveEntry) (Changes, error) {
-	c := Comparison{Since: time.Unix(0, since), TimesOf: func(name string) (Times, bool) {
+func compare(list []byte, live []liveEntry, late ...Entry) (Changes, error) {
+	c := Comparison{Later: late, Since: time.Unix(0, since), TimesOf: func(name string) (Times, bool) {
 		for _, e := range live {
 			if e.Name == name {
 				return Times{Changed: time.Unix(0, e.changed), Born: time.Unix(0, e.born)}, true
@@ -79,6 +79,25 @@ func TestChangesSinceAList(t *testing.T) {
 		"both write":        {[]liveEntry{dir(between), photo, {file("a/upload", 4, later), between, later}, text}, "{[] [] map[] [a/upload]}"},
 	} {
 		if got, err := compare(encode(t), c.live); fmt.Sprint(got) != c.want || err != nil {
+			t.Errorf("%s: got %v, %v; want %s", name, got, err, c.want)
+		}
+	}
+}
+
+func TestFilesThatCameAfterTheListingCountAsListed(t *testing.T) {
+	const between = listedAt + 1
+	dir, photo, text := liveEntry{listed[0], 1, later}, liveEntry{listed[1], 1, 1}, liveEntry{listed[2], 1, 1}
+	upload, last := liveEntry{file("a/upload", 4, between), between, between}, liveEntry{file("z", 5, between), between, between}
+	for name, c := range map[string]struct {
+		live []liveEntry
+		want string
+	}{
+		"kept":     {[]liveEntry{dir, photo, upload, text, last}, "{[] [] map[] []}"},
+		"deleted":  {[]liveEntry{dir, text}, "{[] [] map[] [a/photo a/upload z]}"},
+		"replaced": {[]liveEntry{dir, photo, {file("a/upload", 6, later), later, later}, text, last}, "{[] [] map[] [a/upload]}"},
+		"moved":    {[]liveEntry{dir, photo, text, {file("b", 4, between), between, later}, last}, "{[] [] map[b:a/upload] []}"},
+	} {
+		if got, err := compare(encode(t), c.live, last.Entry, upload.Entry, photo.Entry); fmt.Sprint(got) != c.want || err != nil {
 			t.Errorf("%s: got %v, %v; want %s", name, got, err, c.want)
 		}
 	}
