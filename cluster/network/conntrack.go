@@ -99,12 +99,7 @@ func unansweredFlows() ([]flow, error) {
 }
 
 func dumpFlows(filters ...*nl.RtAttr) ([]flow, error) {
-	req := nl.NewNetlinkRequest(int(netlink.ConntrackTable)<<8|nl.IPCTNL_MSG_CT_GET, unix.NLM_F_DUMP)
-	req.AddData(&nl.Nfgenmsg{NfgenFamily: unix.AF_INET, Version: nl.NFNETLINK_V0})
-	for _, filter := range filters {
-		req.AddData(filter)
-	}
-	msgs, err := req.Execute(unix.NETLINK_NETFILTER, 0)
+	msgs, err := askConntrack(nl.IPCTNL_MSG_CT_GET, unix.NLM_F_DUMP, unix.AF_INET, filters...)
 	if err != nil && !errors.Is(err, netlink.ErrDumpInterrupted) {
 		return nil, fmt.Errorf("list conntrack entries: %w", err)
 	}
@@ -115,6 +110,15 @@ func dumpFlows(filters ...*nl.RtAttr) ([]flow, error) {
 		}
 	}
 	return out, nil
+}
+
+func askConntrack(operation, flags int, family uint8, attrs ...*nl.RtAttr) ([][]byte, error) {
+	req := nl.NewNetlinkRequest(int(netlink.ConntrackTable)<<8|operation, flags)
+	req.AddData(&nl.Nfgenmsg{NfgenFamily: family, Version: nl.NFNETLINK_V0})
+	for _, attr := range attrs {
+		req.AddData(attr)
+	}
+	return req.Execute(unix.NETLINK_NETFILTER, 0)
 }
 
 // parseFlow reads a conntrack message, from the four bytes of the netfilter header on.
@@ -243,6 +247,10 @@ func (s *staleFlows) MatchConntrackFlow(f *netlink.ConntrackFlow) bool {
 	proto := f.Forward.Protocol
 	if s.gone[target{proto, netip.AddrPortFrom(src, f.Reverse.SrcPort)}] {
 		return canMove(f)
+	}
+	// The peer of a flow that a backend has opened from its port would keep reaching that backend.
+	if sender, _ := netip.AddrFromSlice(f.Forward.SrcIP.To4()); s.gone[target{proto, netip.AddrPortFrom(sender, f.Forward.SrcPort)}] {
+		return proto == unix.IPPROTO_UDP
 	}
 	if src != dst || f.Reverse.SrcPort != f.Forward.DstPort {
 		return false // already translated by NAT

@@ -123,6 +123,33 @@ var databasePorts = []uint16{5432, 3306, 27017}
 // What a database sends counts too, because it may acknowledge a write that it had received before. The counts begin at
 // zero, and outlast restarts of the task and of the agent, but not of the machine.
 func (m *Manager) WatchUnit(task string, members []netip.Addr, isDatabase bool) error {
+	return m.watchUnit(task, members, isDatabase, [][]expr.Any{iif("lo\x00")})
+}
+
+// WatchJoined is [Manager.WatchUnit] for containers that are about to start in a running task. It leaves out the ports that
+// are open now, which are those of their neighbors. These may be clients too, so the rest of loopback counts.
+func (m *Manager) WatchJoined(task string, members []netip.Addr) error {
+	var ignored [][]expr.Any
+	for _, p := range []Protocol{TCP, UDP} {
+		listeners, err := listenersIn(m.pin(task), p)
+		if err != nil {
+			return err
+		}
+		for _, l := range listeners[:min(len(listeners), maxNeighborPorts)] {
+			isPort := func(offset uint32) []expr.Any {
+				port := binary.BigEndian.AppendUint16(nil, l.Addr.Port())
+				return append(matchProtocol(p.number()), loadHeader(expr.PayloadBaseTransportHeader, offset, 2), compare(expr.CmpOpEq, port))
+			}
+			ignored = append(ignored, isPort(offsetDestinationPort), join(iif("lo\x00"), isPort(offsetSourcePort)))
+		}
+	}
+	return m.watchUnit(task, members, false, ignored)
+}
+
+// maxNeighborPorts keeps the rules within one netlink batch.
+const maxNeighborPorts = 50
+
+func (m *Manager) watchUnit(task string, members []netip.Addr, isDatabase bool, unwatched [][]expr.Any) error {
 	return m.withTables(task, func(conn *nftables.Conn) error {
 		input := taskChain(contactTable, nftables.ChainHookInput)
 		dropTable(conn, input.Table)
@@ -152,7 +179,7 @@ func (m *Manager) WatchUnit(task string, members []netip.Addr, isDatabase bool) 
 			addTaskRule(conn, chain, count)
 		}
 		isBroadcast := matchMeta(expr.MetaKeyPKTTYPE, expr.CmpOpNeq, unix.PACKET_HOST)
-		fill(input, offsetSource, 0, iif("lo\x00"), isBroadcast, matchIPv4(offsetTTL, checkTTL))
+		fill(input, offsetSource, 0, append(slices.Clip(unwatched), isBroadcast, matchIPv4(offsetTTL, checkTTL))...)
 		if isDatabase {
 			fill(taskChain(contactTable, nftables.ChainHookOutput), offsetDestination, 2, oif("lo\x00"), matchProtocol(unix.IPPROTO_IGMP))
 		}

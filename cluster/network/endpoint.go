@@ -401,7 +401,7 @@ func (m *Manager) Detach(ctx context.Context, task string) error {
 		return fmt.Errorf("detach task %s: %w", task, err)
 	}
 	m.mu.Lock()
-	links := m.veths[task]
+	links, addrs := m.veths[task], m.addressesOf(task)
 	delete(m.veths, task)
 	delete(m.ipv6.wired, task)
 	m.mu.Unlock()
@@ -409,6 +409,9 @@ func (m *Manager) Detach(ctx context.Context, task string) error {
 		return fmt.Errorf("detach task %s: %w", task, err)
 	}
 	m.deleteLinks(task, links)
+	if err := deleteFlowsOf(addrs); err != nil { // now, because the next task may get one of the addresses
+		m.log.Warn("failed to delete the conntrack entries of a detached task", "task", task, "error", err)
+	}
 	return nil
 }
 

@@ -2,6 +2,7 @@ package network
 
 import (
 	"context"
+	"errors"
 	"net/netip"
 	"slices"
 	"time"
@@ -50,26 +51,43 @@ func (m *Manager) findPeers(task string, matches func(*tcpSocket) bool) (map[net
 
 // ResetIdle resets those connections of [Manager.IdleClients] that come from some addresses.
 func (m *Manager) ResetIdle(task string, from []netip.Addr, quiet time.Duration) error {
-	return m.resetSockets(task, openStates, func(s *tcpSocket) bool { return slices.Contains(from, s.peer.Addr()) && s.isIdle(quiet) })
+	var idle []connection
+	err := m.visitSockets(task, openStates, func(s *tcpSocket) error {
+		if slices.Contains(from, s.peer.Addr()) && s.isIdle(quiet) {
+			idle = append(idle, connection{s.peer, s.local})
+		}
+		return nil
+	})
+	return errors.Join(err, m.resetConnections(task, idle))
 }
 
 // resetUnused resets the released connections on which neither side sends anything. A proxy dials for each waiting
 // request, but uses only some of those connections. The others would each block a worker of a server such as gunicorn.
-// Any other client may be such a proxy too, or merely slow, so it has time to repeat a lost segment.
+// Any other client may be such a proxy too, or merely slow, so it is reset only while it blocks another.
 func (m *Manager) resetUnused(ctx context.Context, task string, released map[connection]bool, proxies []netip.Addr) {
-	const proxySilence, otherSilence = 500 * time.Millisecond, 5 * time.Second
-	const interval, watched = 125 * time.Millisecond, otherSilence + 2500*time.Millisecond
-	isUnused := func(s *tcpSocket) bool {
-		silence := otherSilence
-		if slices.Contains(proxies, s.peer.Addr()) {
-			silence = proxySilence
-		}
-		return released[connection{s.peer, s.local}] && s.info.Data_segs_in+s.info.Data_segs_out == 0 && s.isIdle(silence)
-	}
+	const silence, interval, watched = 500 * time.Millisecond, 125 * time.Millisecond, 2 * time.Minute
 	ctx, cancel := context.WithTimeout(ctx, watched)
 	defer cancel()
-	for pause := proxySilence; ctxtime.Sleep(ctx, pause); pause = interval {
-		if err := m.resetSockets(task, 1<<unix.BPF_TCP_ESTABLISHED, isUnused); err != nil {
+	for pause, hasSilent := silence, true; hasSilent && ctxtime.Sleep(ctx, pause); pause = interval {
+		hasSilent = false
+		var unused, suspects []connection
+		isBlocked := map[netip.AddrPort]bool{}
+		err := m.visitSockets(task, 1<<unix.BPF_TCP_ESTABLISHED, func(s *tcpSocket) error {
+			c := connection{s.peer, s.local}
+			isSilent := released[c] && s.info.Data_segs_in+s.info.Data_segs_out == 0
+			hasSilent = hasSilent || isSilent
+			isBlocked[s.local] = isBlocked[s.local] || s.isBlocked(silence)
+			switch {
+			case !isSilent || !s.isIdle(silence):
+			case slices.Contains(proxies, s.peer.Addr()):
+				unused = append(unused, c)
+			case s.isAccepted():
+				suspects = append(suspects, c)
+			}
+			return nil
+		})
+		blocking := slices.DeleteFunc(suspects, func(c connection) bool { return !isBlocked[c.server] })
+		if err = errors.Join(err, m.resetConnections(task, append(unused, blocking...))); err != nil {
 			m.log.Debug("failed to reset unused connections", "task", task, "error", err) // the task may be gone
 			return
 		}

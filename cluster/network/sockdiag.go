@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/netip"
 	"os"
+	"time"
 	"unsafe"
 
 	rawnetlink "github.com/mdlayher/netlink"
@@ -25,13 +26,18 @@ const (
 type Listener struct {
 	Addr       netip.AddrPort
 	IsIPv6Only bool // it refuses IPv4
+	HasBacklog bool // a connection waits to be accepted, or a datagram to be read
 }
 
 // Listeners returns the listeners of a process's network namespace, those of IPv4 first. The tables in /proc do not show
 // which refuse IPv4, and reading one of TCP walks the connection hash table of the whole machine.
 func Listeners(pid int, protocol Protocol) ([]Listener, error) {
+	return listenersIn(fmt.Sprintf("/proc/%d/ns/net", pid), protocol)
+}
+
+func listenersIn(namespace string, protocol Protocol) ([]Listener, error) {
 	var sockets [][]byte
-	err := inNamespace(fmt.Sprintf("/proc/%d/ns/net", pid), false, func(_, _ *os.File) error {
+	err := inNamespace(namespace, false, func(_, _ *os.File) error {
 		for _, family := range []byte{unix.AF_INET, unix.AF_INET6} {
 			found, err := dumpListeners(family, protocol)
 			if err != nil {
@@ -57,6 +63,7 @@ func Listeners(pid int, protocol Protocol) ([]Listener, error) {
 		all = append(all, Listener{
 			Addr:       netip.AddrPortFrom(diagAddress(socket, 8), binary.BigEndian.Uint16(socket[4:])),
 			IsIPv6Only: len(option) > 0 && option[0] != 0,
+			HasBacklog: binary.NativeEndian.Uint32(socket[56:]) != 0,
 		})
 	}
 	return all, nil
@@ -124,6 +131,15 @@ func parseSocket(message []byte) *tcpSocket {
 	copy(unsafe.Slice((*byte)(unsafe.Pointer(&s.info)), unix.SizeofTCPInfo), attributes(message[diagMessageSize:])[diagInfo])
 	return s
 }
+
+// isBlocked reports whether the task has left a connection unaccepted, or its data unread, for some time.
+func (s *tcpSocket) isBlocked(waited time.Duration) bool {
+	isUnread := binary.NativeEndian.Uint32(s.message[56:]) != 0
+	return (isUnread || !s.isAccepted()) && time.Duration(s.info.Last_data_recv)*time.Millisecond >= waited
+}
+
+// isAccepted reports whether the socket has an inode.
+func (s *tcpSocket) isAccepted() bool { return binary.NativeEndian.Uint32(s.message[68:]) != 0 }
 
 // resetSockets aborts the selected TCP connections of a task. The library's SocketDestroy ignores the kernel's response.
 func (m *Manager) resetSockets(task string, states uint32, isSelected func(*tcpSocket) bool) error {

@@ -3,7 +3,6 @@ package network
 import (
 	"encoding/binary"
 	"fmt"
-	"net/netip"
 	"slices"
 
 	"golang.org/x/sys/unix"
@@ -110,15 +109,12 @@ func (l *synLog) read(fd int) {
 		}
 		ip := buffer[offsetOfIP:]
 		tcp := ip[4*(ip[0]&0x0f):]
-		source := netip.AddrPortFrom(netip.AddrFrom4([4]byte(ip[offsetSource:])), binary.BigEndian.Uint16(tcp[offsetSourcePort:]))
-		destination := netip.AddrPortFrom(
-			netip.AddrFrom4([4]byte(ip[offsetDestination:])), binary.BigEndian.Uint16(tcp[offsetDestinationPort:]))
-		c := connection{source, destination}
+		c := connectionOf(ip, tcp)
 		_, isKnown := l.last[c]
 		switch isToTask := link.Pkttype == unix.PACKET_OUTGOING; {
 		case n < offsetOfIP+minHeaders:
 		case !isToTask:
-			delete(l.last, connection{destination, source})
+			delete(l.last, connection{c.server, c.client})
 		case tcp[offsetFlags]&tcpAck != 0, ip[offsetTTL] == checkTTL:
 		case isKnown || len(l.last) < maxWaitingClients:
 			l.last[c] = syn{fd, slices.Clone(buffer[:n])}

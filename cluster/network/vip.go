@@ -112,12 +112,24 @@ func (b Balancing) check() error {
 }
 
 // vipBackends maps virtual IPs to their backends.
-type vipBackends map[netip.Addr][]netip.Addr
+type vipBackends map[vipTraffic][]netip.Addr
+
+// vipTraffic tells UDP from the rest, because a stopping task keeps that longer.
+type vipTraffic struct {
+	addr  netip.Addr
+	isUDP bool
+}
 
 func (b Balancing) backends() vipBackends {
 	out := vipBackends{}
 	for _, vip := range b.VirtualIPs {
-		out[vip.Addr] = vip.Backends
+		udp := vipTraffic{vip.Addr, true}
+		out[vipTraffic{addr: vip.Addr}], out[udp] = vip.Backends, vip.Backends
+		for _, t := range vip.Translated {
+			if t.Protocol == UDP && t.Port == 0 {
+				out[udp] = t.Backends
+			}
+		}
 	}
 	return out
 }
@@ -136,7 +148,7 @@ func (v vipBackends) losesBackend(next vipBackends) bool {
 func (v vipBackends) MatchConntrackFlow(f *netlink.ConntrackFlow) bool {
 	vip, _ := netip.AddrFromSlice(f.Forward.DstIP.To4())
 	backend, _ := netip.AddrFromSlice(f.Reverse.SrcIP.To4())
-	backends, isVIP := v[vip]
+	backends, isVIP := v[vipTraffic{vip, f.Forward.Protocol == unix.IPPROTO_UDP}]
 	return isVIP && canMove(f) && !slices.Contains(backends, backend)
 }
 
@@ -158,7 +170,7 @@ func (m *Manager) specVirtualIPs(spec *tableSpec) {
 	for _, vip := range m.balancing.VirtualIPs {
 		spec.add(vipSet, nftables.SetElement{Key: vip.Addr.AsSlice()})
 		b, ok := m.networks[vip.Network]
-		if !ok || len(vip.Backends) == 0 {
+		if !ok || len(vip.Backends)+len(vip.Translated) == 0 {
 			continue
 		}
 		name := vipChain + vip.Addr.String()

@@ -26,7 +26,7 @@ func (l *lostFlows) MatchConntrackFlow(f *netlink.ConntrackFlow) bool {
 	client, _ := netip.AddrFromSlice(f.Forward.SrcIP.To4())
 	vip, _ := netip.AddrFromSlice(f.Forward.DstIP.To4())
 	backend, _ := netip.AddrFromSlice(f.Reverse.SrcIP.To4())
-	_, isVIP := l.vips[vip]
+	_, isVIP := l.vips[vipTraffic{addr: vip}]
 	isLost := slices.ContainsFunc(l.lost, func(p netip.Prefix) bool { return p.Contains(backend) })
 	if !isVIP || !isLost || f.Forward.Protocol != unix.IPPROTO_TCP {
 		return false

@@ -20,7 +20,7 @@ type ProxiedPort struct {
 }
 
 // Translation leads from a port of a virtual IP to a port of its backends. Several translations of one port share
-// its connections by their number of backends.
+// its connections by their number of backends. One without ports takes all that the earlier ones of its protocol leave.
 type Translation struct {
 	Protocol     Protocol
 	Port, Target uint16
@@ -42,6 +42,13 @@ func (vip VirtualIP) chains(name string, proxyPort uint16) []chainSpec {
 			text:  fmt.Sprintf("%s port %d: its chain", t.Protocol, t.Port),
 			exprs: join(protocol(t.Protocol.number()), dport(t.Port)),
 		}
+		suffix, translate := fmt.Sprintf(", port %d", t.Target), []expr.Any{
+			&expr.Immediate{Register: 2, Data: binary.BigEndian.AppendUint16(nil, t.Target)},
+			&expr.NAT{Type: expr.NATTypeDestNAT, Family: unix.NFPROTO_IPV4, RegAddrMin: 1, RegProtoMin: 2},
+		}
+		if t.Port == 0 {
+			rule.exprs, suffix, translate = protocol(t.Protocol.number()), "", keepPort()
+		}
 		if share, total := len(t.Backends), countBackends(vip.Translated[i:], t); share < total {
 			own += fmt.Sprintf("-%d", t.Target)
 			rule.text += fmt.Sprintf(" to port %d, for %d of %d connections", t.Target, share, total)
@@ -50,13 +57,18 @@ func (vip VirtualIP) chains(name string, proxyPort uint16) []chainSpec {
 		}
 		rule.exprs = append(rule.exprs, verdict(expr.VerdictGoto, own))
 		rules = append(rules, rule)
-		more = append(more, vip.split(own, nil, t.Backends, fmt.Sprintf(", port %d", t.Target), []expr.Any{
-			&expr.Immediate{Register: 2, Data: binary.BigEndian.AppendUint16(nil, t.Target)},
-			&expr.NAT{Type: expr.NATTypeDestNAT, Family: unix.NFPROTO_IPV4, RegAddrMin: 1, RegProtoMin: 2},
-		})...)
+		more = append(more, vip.split(own, nil, t.Backends, suffix, translate)...)
 	}
-	translate := []expr.Any{&expr.NAT{Type: expr.NATTypeDestNAT, Family: unix.NFPROTO_IPV4, RegAddrMin: 1}}
-	return append(vip.split(name, rules, vip.Backends, "", translate), more...)
+	if len(vip.Backends) == 0 {
+		rules = append(rules, ruleSpec{text: "tcp: refuse", exprs: join(protocol(unix.IPPROTO_TCP), refuse(TCP))},
+			ruleSpec{text: "refuse", exprs: refuse(UDP)})
+		return append([]chainSpec{{name: name, rules: rules}}, more...)
+	}
+	return append(vip.split(name, rules, vip.Backends, "", keepPort()), more...)
+}
+
+func keepPort() []expr.Any {
+	return []expr.Any{&expr.NAT{Type: expr.NATTypeDestNAT, Family: unix.NFPROTO_IPV4, RegAddrMin: 1}}
 }
 
 // countBackends adds up the backends of the translations that have the port of t.

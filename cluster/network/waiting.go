@@ -35,6 +35,16 @@ type Wait struct {
 	Proxies []netip.Addr
 	// IsAdmitted ends [Manager.Withhold] in the same step, so that it refuses no released client.
 	IsAdmitted bool
+	// Own are refused when the task itself calls them. It would wait for itself.
+	Own []Destinations
+	// IsPassive treats every client like one of Callers.
+	IsPassive bool
+}
+
+// Destinations are some TCP ports at each of some IPv4 addresses.
+type Destinations struct {
+	Addrs []netip.Addr
+	Ports []uint16
 }
 
 // IsOver reports whether the wait leaves all connections alone.
@@ -124,22 +134,17 @@ func (r *waitingRoom) filter(w Wait, lifetime time.Duration) error {
 	conn.AddTable(input.Table)
 	conn.AddChain(input)
 	conn.AddChain(output)
-	callers := &nftables.Set{Table: input.Table, Name: "callers", KeyType: nftables.TypeIPAddr}
-	var addrs []nftables.SetElement
-	for _, addr := range w.Callers[:min(len(w.Callers), maxCallers)] {
-		addrs = append(addrs, nftables.SetElement{Key: addr.AsSlice()})
-	}
+	callers, errCallers := addAddressSet(conn, input.Table, "callers", w.Callers)
 	waiting, errWaiting := addPortSet(conn, input.Table, waitingSet, w.Ports, lifetime)
 	refused, errRefused := addPortSet(conn, input.Table, "refused", w.Refused, lifetime+RefusalTime)
-	if err := errors.Join(errWaiting, errRefused); err != nil {
-		return err
-	}
-	if err := conn.AddSet(callers, addrs); err != nil {
+	if err := errors.Join(errCallers, errWaiting, errRefused); err != nil {
 		return err
 	}
 	isCaller := func(offset uint32) []expr.Any {
-		return append(matchMeta(expr.MetaKeyNFPROTO, expr.CmpOpEq, unix.NFPROTO_IPV4),
-			matchSet(expr.PayloadBaseNetworkHeader, offset, callers)...)
+		if w.IsPassive {
+			return nil
+		}
+		return matchAddress(offset, callers)
 	}
 	leave, isSyn := []expr.Any{verdict(expr.VerdictReturn, "")}, matchFlags(tcpSyn|tcpAck, tcpSyn)
 	isRefused := matchSet(expr.PayloadBaseTransportHeader, offsetDestinationPort, refused)
@@ -152,10 +157,54 @@ func (r *waitingRoom) filter(w Wait, lifetime time.Duration) error {
 		addTaskRule(conn, input, matchProtocol(p.number()), ctBits(expr.CtKeySTATE, expr.CtStateBitNEW), isRefused,
 			[]expr.Any{&expr.Reject{Type: unix.NFT_REJECT_ICMPX_UNREACH, Code: unix.NFT_REJECT_ICMPX_PORT_UNREACH}})
 	}
-	answersSyn := []expr.Any{loadHeader(expr.PayloadBaseTransportHeader, offsetSequence, 4), compare(expr.CmpOpEq, make([]byte, 4))}
-	addTaskRule(conn, output, isCaller(offsetDestination), matchFlags(tcpReset, tcpReset), answersSyn,
-		matchSet(expr.PayloadBaseTransportHeader, offsetSourcePort, waiting), drop())
+	addTaskRule(conn, output, oif("lo\x00"), leave)
+	addTaskRule(conn, output, isCaller(offsetDestination), matchRefusal(waiting), drop())
+	for i, own := range w.Own {
+		addrs, errAddrs := addAddressSet(conn, input.Table, fmt.Sprint("own-addresses", i), own.Addrs)
+		ports, errPorts := addPortSet(conn, input.Table, fmt.Sprint("own-ports", i), own.Ports, lifetime)
+		if err := errors.Join(errAddrs, errPorts); err != nil {
+			return err
+		}
+		addTaskRule(conn, output, isSyn, matchAddress(offsetDestination, addrs),
+			matchSet(expr.PayloadBaseTransportHeader, offsetDestinationPort, ports), refuse(TCP))
+	}
 	return conn.Flush()
+}
+
+// HideRefusals keeps a stopping task from refusing connections to some ports. Once it has closed them, the repeated
+// SYNs of its last clients reach its successor.
+func (m *Manager) HideRefusals(task string, ports []uint16, lifetime time.Duration) error {
+	return m.withTables(task, func(conn *nftables.Conn) error {
+		output := taskChain("leaving", nftables.ChainHookOutput)
+		dropTable(conn, output.Table)
+		conn.AddTable(output.Table)
+		conn.AddChain(output)
+		set, err := addPortSet(conn, output.Table, "ports", ports, lifetime)
+		if err != nil {
+			return err
+		}
+		addTaskRule(conn, output, notOif("lo\x00"), matchRefusal(set), drop())
+		return conn.Flush()
+	})
+}
+
+// matchRefusal matches the resets that answer a SYN to one of some ports.
+func matchRefusal(ports *nftables.Set) []expr.Any {
+	answersSyn := []expr.Any{loadHeader(expr.PayloadBaseTransportHeader, offsetSequence, 4), compare(expr.CmpOpEq, make([]byte, 4))}
+	return join(matchFlags(tcpReset, tcpReset), answersSyn, matchSet(expr.PayloadBaseTransportHeader, offsetSourcePort, ports))
+}
+
+func addAddressSet(conn *nftables.Conn, table *nftables.Table, name string, addrs []netip.Addr) (*nftables.Set, error) {
+	set := &nftables.Set{Table: table, Name: name, KeyType: nftables.TypeIPAddr}
+	var elements []nftables.SetElement
+	for _, addr := range addrs[:min(len(addrs), maxCallers)] {
+		elements = append(elements, nftables.SetElement{Key: addr.AsSlice()})
+	}
+	return set, conn.AddSet(set, elements)
+}
+
+func matchAddress(offset uint32, addrs *nftables.Set) []expr.Any {
+	return append(matchMeta(expr.MetaKeyNFPROTO, expr.CmpOpEq, unix.NFPROTO_IPV4), matchSet(expr.PayloadBaseNetworkHeader, offset, addrs)...)
 }
 
 // addPortSet adds a set of ports that empties itself after a while.
@@ -165,7 +214,7 @@ func addPortSet(
 	set := &nftables.Set{Table: table, Name: name, KeyType: nftables.TypeInetService, HasTimeout: true}
 	var elements []nftables.SetElement
 	for _, port := range ports {
-		timeout := max(lifetime, time.Millisecond) // zero would mean forever
+		timeout := max(lifetime, 10*time.Millisecond) // less than one tick of the kernel may mean forever
 		elements = append(elements, nftables.SetElement{Key: binary.BigEndian.AppendUint16(nil, port), Timeout: timeout})
 	}
 	return set, conn.AddSet(set, elements)

@@ -34,6 +34,10 @@ func (w *Worker) startAction(
 	if a != nil {
 		j.Task, j.Credentials = *a, max(m.credentials, state.CredentialsOf(&a.Task, &a.Last))
 		j.Digests = w.knownDigests(view, a.ID)
+		m.forgetReplacedImages(&j)
+		if action.Verb == converge.Remove && m.keeps != nil {
+			j.Keeps, j.SetKeeps = *m.keeps, func(kept state.Traffic) { w.setKeeps(ctx, m, kept) }
+		}
 		if st, ok := view.Stacks.Get(a.Stack); ok {
 			j.Source, j.Policy = st.Value.Source, st.Value.Wanted.Verdict.Policy
 			if st.Value.Applied != nil {
@@ -67,8 +71,11 @@ func (w *Worker) startAction(
 		touched = append(touched, taskrun.ContainerID(j.Task.ID, c.Name, j.Task.Spec.Name, action.Attempt))
 	}
 	actionCtx := ctx
-	if action.Verb == converge.Pull || action.Verb == converge.Attach || action.Verb == converge.Create {
+	if slices.Contains([]converge.Verb{converge.Pull, converge.Attach, converge.Create, converge.Prepare}, action.Verb) {
 		actionCtx, m.preparing = newPreparation(ctx, w.lastReports[action.Task].Reason)
+		if action.Verb == converge.Prepare {
+			m.preparing.spec = j.Task.Task.Spec
+		}
 	}
 	group.Go(func() {
 		began := time.Now()
@@ -85,6 +92,7 @@ func (w *Worker) startAction(
 		}
 		w.post(ctx, func() {
 			w.recordResult(action, &j.Task.Spec, m, out)
+			m.recordRenewal(&j, out, isCanceled)
 			m.sources = j.Sources
 			if action.Attempt > 0 {
 				m.hookWarning = hookWarning

@@ -36,7 +36,7 @@ func (w *Worker) maintain(
 			version += strconv.FormatUint(newest, 10)
 		}
 		isDue := m.maintainedSpec != version || isRetry
-		if !isDue || m.Busy || a.Desired == state.DesiredStop {
+		if !isDue || m.Busy || a.Desired == state.DesiredStop || a.IsRenewalPending(&a.Last) {
 			continue
 		}
 		m.maintainedSpec = version

@@ -20,11 +20,14 @@ type taskMemory struct {
 	gate        state.Reason // of the last pass
 	isSuccessor bool         // the node runs it without a further log entry
 
-	checks  map[checkKind]*runningCheck
-	images  map[string]runtime.Image
-	sources map[string]taskrun.Sources // by container name
-	sockets *socketWatch               // nil unless the task runs and its sockets are reported
-	ended   int                        // newest attempt whose exit is in Ends
+	checks    map[checkKind]*runningCheck
+	images    map[string]runtime.Image
+	sources   map[string]taskrun.Sources // by container name
+	sockets   *socketWatch               // nil unless the task runs and its sockets are reported
+	keeps     *state.Traffic             // nil until the task stops
+	renewal   renewalWait
+	imageGens map[string]int // the [state.Renewal.Gen] of each of the images
+	ended     int            // newest attempt whose exit is in Ends
 	// joinedOOM is when a joined service last ran out of memory.
 	joinedOOM time.Time
 	// hookWarning is the failure of a post_start hook that did not end the attempt.
@@ -42,7 +45,7 @@ func (w *Worker) memoryOf(task string) *taskMemory {
 	m := w.memory[task]
 	if m == nil {
 		m = &taskMemory{images: map[string]runtime.Image{}, checks: map[checkKind]*runningCheck{}}
-		m.sources = map[string]taskrun.Sources{}
+		m.sources, m.imageGens = map[string]taskrun.Sources{}, map[string]int{}
 		w.memory[task] = m
 	}
 	return m
@@ -91,6 +94,7 @@ func (w *Worker) adoptImages(ctx context.Context, assigned map[string]*converge.
 			continue
 		}
 		ref, _, _ := strings.Cut(a.Spec.Containers[at].Image, "@")
+		m.imageGens[c.Name] = c.Gen
 		img, err := w.cfg.Images.Local(ctx, ref+"@"+c.Digest, a.Spec.Containers[at].Platform)
 		if err != nil && !errors.Is(err, runtime.ErrNotFound) {
 			continue // retried in the next pass

@@ -24,6 +24,7 @@ type preparation struct {
 	shown    state.Reason
 	received int64 // bytes at the last update
 	updateAt time.Time
+	spec     string // if set, another spec cancels it
 }
 
 func newPreparation(ctx context.Context, cause state.Reason) (context.Context, *preparation) {
@@ -54,7 +55,7 @@ func (w *Worker) trackPreparations(assigned map[string]*converge.Assignment, now
 	for id, m := range w.memory {
 		switch p, a := m.preparing, assigned[id]; {
 		case p == nil:
-		case a == nil || a.Desired == state.DesiredStop || a.End.ID != "":
+		case a == nil || a.Desired == state.DesiredStop || a.End.ID != "" || p.spec != "" && p.spec != a.Task.Spec:
 			p.cancel()
 		default:
 			report := w.lastReports[id]

@@ -14,14 +14,15 @@ import (
 
 // makeReachable updates the network, and returns when to do so again, or zero.
 func (w *Worker) makeReachable(ctx context.Context, view *state.View, assigned []converge.Assignment) time.Time {
+	renewed, wake := w.renewedPorts(assigned, time.Now())
 	result := w.reach.Update(ctx, reach.Pass{
 		View: view, Assigned: assigned, Networks: w.networks, Reports: w.lastReports, IsBehind: w.isBehind,
-		IPv6Ports: w.ipv6Ports(assigned),
+		IPv6Ports: w.ipv6Ports(assigned), RenewedPorts: renewed,
 	})
 	w.pendingEvents = append(w.pendingEvents, result.Events...)
 	w.reportUnpublished(result.Unpublished, assigned)
 	w.updateHostNames(assigned, result.HostNames)
-	return result.Wake
+	return earliest(result.Wake, wake)
 }
 
 // reportUnpublished adds to the reports of running tasks which of their host ports leads somewhere else.

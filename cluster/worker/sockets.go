@@ -16,6 +16,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/cluster/network"
+	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
 	"github.com/gitopsd/gitopsd/reconcile/service/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -36,6 +37,7 @@ const (
 // socketWatch follows the sockets of one attempt of a task.
 type socketWatch struct {
 	pid     int
+	joined  []int    // the processes of the other containers
 	needed  []string // the ports of its entrances, sorted
 	sockets *state.Sockets
 	ipv6    []string // the needed ports that are open for both families
@@ -58,11 +60,18 @@ func (w *Worker) reportSockets(ctx context.Context, group *sync.WaitGroup, view 
 		pid := w.containersByID[taskrun.ContainerID(a.ID, a.Service, a.Service, report.Attempt)].PID
 		isShared := a.Spec.NetworkMode != "" // the sockets of other programs would count
 		isWanted := report.Running() && pid != 0 && (len(needed) > 0 || !a.Spec.Job() && !isShared)
-		if watch := m.sockets; watch != nil && (!isWanted || watch.pid != pid || !slices.Equal(watch.needed, needed)) {
+		var joined []int // a joined service closes its ports when it ends
+		for _, c := range a.Spec.Containers[min(1, len(a.Spec.Containers)):] {
+			if own := w.containersByID[taskrun.ContainerID(a.ID, c.Name, a.Service, report.Attempt)]; own.Phase == runtime.Running {
+				joined = append(joined, own.PID)
+			}
+		}
+		if watch := m.sockets; watch != nil && (!isWanted || watch.pid != pid || !slices.Equal(watch.joined, joined) || !slices.Equal(watch.needed, needed)) {
 			m.stopSocketWatch()
 		}
 		if m.sockets == nil && isWanted {
 			m.sockets = w.watchSockets(ctx, group, pid, needed, isShared)
+			m.sockets.joined = joined
 		}
 		if report.Sockets = nil; m.sockets != nil {
 			report.Sockets = m.sockets.sockets

@@ -54,6 +54,7 @@ type Worker struct {
 	touched        map[string]bool              // IDs of containers that may have changed
 	isBehind       bool                         // the view of this pass may be from before the replica caught up
 	reporting      bool
+	afterPass      []chan struct{} // closed at the end of the next pass
 	networks       map[string]network.Network
 	networkErrors  map[string]error // why a network could not be created; a new map in each pass
 	volumes        volumeState
@@ -162,6 +163,7 @@ func (w *Worker) Run(ctx context.Context) error {
 		view := w.readView()
 		leased := w.leaseChanges()
 		next := w.step(ctx, group, view)
+		w.endPass()
 		if w.isBehind && w.cfg.Log.Settled() { // it caught up during the pass
 			next = time.Now()
 		}
@@ -231,7 +233,7 @@ func (w *Worker) step(ctx context.Context, group *sync.WaitGroup, view *state.Vi
 	for i := range assigned {
 		a := &assigned[i]
 		if last, ok := w.lastReports[a.ID]; ok &&
-			(last.Attempt > a.Last.Attempt || w.memory[a.ID] != nil && w.memory[a.ID].Busy) {
+			(last.Attempt > a.Last.Attempt || len(a.Renewals) > 0 || w.memory[a.ID] != nil && w.memory[a.ID].Busy) {
 			// The log may not have this report yet, and nothing newer is observed during an action.
 			a.Last = last
 		}
@@ -281,6 +283,7 @@ func (w *Worker) step(ctx context.Context, group *sync.WaitGroup, view *state.Vi
 	}
 	w.pendingEvents = w.pendingEvents[max(0, len(w.pendingEvents)-state.KeepEvents):]
 	w.lastReports = out.Reports
+	w.reportKeptTraffic(view, assigned)
 	w.reportFailedReloads()
 	w.reportProcesses(now)
 	w.reportImageVolumes(view, assigned)

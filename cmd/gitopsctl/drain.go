@@ -13,6 +13,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/api/report"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/status"
 )
@@ -37,10 +38,11 @@ it is first paused and withdrawn from them. See "gitopsctl address set --help".
 With --deadline, for a machine that is about to disappear, every task is stopped early enough to
 get its stop_grace_period, even if that exceeds a disruption budget.
 
-With --wait, wait until no task runs on the node and the replacements have started. Scheduled
+With --wait, wait until no task runs on the node and the replacements listen. Scheduled
 job runs, backups, restores and moves finish on the node first.
 
-Exit codes: 0 success, 2 error; with --wait also 4 the node is unreachable, 5 timeout.`,
+Exit codes: 0 success, 2 error; with --wait also 4 the node is unreachable or a replacement does
+not listen by its progress deadline, 5 timeout.`,
 		Example:           "  gitopsctl node drain n3 --reason 'kernel update' --wait",
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: c.completeFirst(c.nodeNames),
@@ -116,6 +118,8 @@ func (c *cli) drainAndWait(ctx context.Context, op api.Operation, moved []string
 			return false, exitCode{exitStuck,
 				fmt.Errorf("%s is unreachable, so its tasks may still be running: see `gitopsctl node show %[1]s`",
 					node.Name)}
+		case progress.stalled.ID != "" && op.Deadline == 0:
+			return false, exitCode{exitStuck, errors.New(report.Reason(progress.stalled))}
 		case len(progress.pending) > 0 && !slices.Equal(before, progress.pending):
 			c.note("waiting for %s", strings.Join(progress.pending, ", "))
 		}
@@ -157,6 +161,7 @@ type drainProgress struct {
 	pending     []string               // tasks that have to stop and services that have to start
 	degraded    []status.ServiceStatus // services that waiting will not repair
 	unreachable bool                   // the node cannot confirm that its tasks stopped
+	stalled     state.Reason           // of a service whose replacement does not listen
 	unswitched  []api.Standby          // whose switchover has failed or is impossible
 }
 
@@ -188,6 +193,11 @@ func drainProgressOf(st api.Status, node api.NodeInfo) (p drainProgress) {
 			key := state.ServiceKey(svc.Stack, svc.Name)
 			affected := slices.ContainsFunc(node.Tasks, func(id string) bool { return state.IsTaskOf(id, key) })
 			switch {
+			case affected && svc.Reason.ID == catalog.TaskMoveStalled:
+				p.stalled = svc.Reason
+				p.degraded = append(p.degraded, svc)
+			case affected && slices.ContainsFunc(svc.Tasks, isMoving):
+				p.pending = append(p.pending, key+" to listen")
 			case !affected || svc.Ready >= svc.Desired || svc.Completed >= svc.Desired:
 			case svc.Reason.ID == "" || svc.Reason.ID == api.ReasonFailingOver || slices.ContainsFunc(svc.Tasks, isStarting):
 				p.pending = append(p.pending, key+" to start")
@@ -197,6 +207,14 @@ func drainProgressOf(st api.Status, node api.NodeInfo) (p drainProgress) {
 		}
 	}
 	return p
+}
+
+// isMoving reports whether a replacement runs, and has yet to open the ports of the old task.
+func isMoving(t status.TaskStatus) bool {
+	isClosed := func(port string) bool {
+		return t.Report.Sockets != nil && !slices.Contains(t.Report.Sockets.Open, port)
+	}
+	return t.Desired == state.DesiredRun && t.Done.IsZero() && slices.ContainsFunc(t.AwaitedPorts, isClosed)
 }
 
 // isStarting reports whether a task is on its way to ready without having failed or being blocked.

@@ -63,6 +63,7 @@ const (
 	TaskLeavingAwaited  = "task.leaving-awaited"
 	TaskLost            = "task.lost"
 	TaskMissing         = "task.missing"
+	TaskMoveStalled     = "task.move-stalled"
 	TaskNodeAwaited     = "task.node-awaited"
 	TaskNodeGone        = "task.node-gone"
 	TaskOneOff          = "task.one-off"
@@ -147,6 +148,7 @@ var taskRows = map[string]Row{
 	TaskLeavingAwaited:         {Alert: Usual, Fault: FaultCluster, EndedBy: ByItself, Class: ClassResumes},
 	TaskLost:                   {Alert: Symptom, Fault: FaultCluster, EndedBy: ByItself, Class: ClassWaiting},
 	TaskMissing:                {Alert: Symptom, Fault: NoFault, EndedBy: ByItself, Class: ClassWaiting},
+	TaskMoveStalled:            {Alert: Usual, Fault: FaultCluster, EndedBy: ByOperator},
 	TaskNodeAwaited:            {Alert: Symptom, Fault: FaultCluster, EndedBy: ByOperator, Class: ClassNode | ClassWaiting | ClassResumes | ClassStanding},
 	TaskNodeGone:               {Alert: Symptom, Fault: FaultCluster, EndedBy: ByItself, Class: ClassWaiting},
 	TaskOneOff:                 {Alert: Usual},

@@ -81,6 +81,7 @@ func (s *serviceRun) evacuate(
 	if slices.ContainsFunc(moves, func(m rollout.Move) bool { return m.Verb == rollout.Stop }) {
 		spare = min(spare, 0)
 	}
+	isStalled := s.dry == nil && s.findStalledMove(svc, target, slots).ID != ""
 	var item state.Item
 	for _, slot := range slots {
 		tasks := liveTasks(slot.Tasks)
@@ -96,7 +97,8 @@ func (s *serviceRun) evacuate(
 		aside := func(t rollout.Task) bool {
 			return isBlueGreenActive(*svc, target) && slices.Contains(svc.Aside, t.Spec)
 		}
-		batchFull := s.dry == nil && target.Update.Parallelism > 0 && busy >= target.Update.Parallelism
+		isAtLimit := target.Update.Parallelism > 0 && busy >= target.Update.Parallelism
+		batchFull := s.dry == nil && isAtLimit || isStalled
 		isIdleDrained := aside(tasks[0]) && s.isDraining(tasks[0].Node)
 		switch drains := s.isDraining(last.Node); {
 		// a rollout paused after the switch leaves its old task behind
@@ -104,7 +106,7 @@ func (s *serviceRun) evacuate(
 			item = append(item, s.stopDisplaced(tasks[0], "receives no traffic, and "+s.displaced[tasks[0].ID]))
 			continue
 		case !displaced: // a drain waits for the replacement only until its deadline
-			if !last.Report.Ready() && !s.isBeingReplaced(slot, target) {
+			if !last.Report.Ready() && !isStalled && !s.isBeingReplaced(slot, target) {
 				item = append(item,
 					s.stopDrained(tasks, &spare,
 						last.ID+" is not ready "+target.Update.Deadline.String()+" after it was created")...)

@@ -63,6 +63,11 @@ func (s *serviceRun) applyHolds(svc *state.Service, target *manifest.Service, it
 			}
 		case stopping && r.Value.Phase == state.PhaseGone, s.node(t.Node) == nil:
 			*item = append(*item, plan.DeleteTask(s.v, id, e.Version)...)
+		case !stopping && at >= 0 && !slices.ContainsFunc(holds, func(h state.Hold) bool { return h.Stops(t) && h.Renewed != id }):
+			if !t.StopsRenewing {
+				t.StopsRenewing = true
+				*item = append(*item, state.Put(id, e.Version, t))
+			}
 		case !stopping && at >= 0 && !s.isBackupOfAbsentNode(&t, holds):
 			if target.ContainerFiles == manifest.KeepFiles && !target.Job() && !target.IsGlobal() {
 				stoppedOn := map[int]string{}

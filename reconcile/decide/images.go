@@ -88,7 +88,7 @@ func (s *serviceRun) trackImageWait(t *rollout.Task, svc *state.Service) {
 	if !awaits {
 		t.Made = s.now.Log
 	}
-	s.imageWaits = append(s.imageWaits, state.Put(t.ID, t.Version, t.Task))
+	s.imageWaits = append(s.imageWaits, state.Put(t.ID, t.Version, t.Stored()))
 }
 
 // storeImageWaits appends those updates to item, unless it already writes the task.

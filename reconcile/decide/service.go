@@ -52,6 +52,7 @@ type serviceRun struct {
 	imageWaits []state.Change                 // see trackImageWait
 
 	preparedTasks []*state.Task // that this plan creates to start later
+	renewed       []string      // the containers that this plan replaces inside their task
 	unchangedGens []int         // of the tasks that this plan creates with a version that already runs
 
 	placedBecause   string   // explains the node of the next task

@@ -89,7 +89,11 @@ func (s *serviceDraft) updateInPlace() {
 		t.Revision = s.svc.Revision
 		s.item = append(s.item, state.Put(t.ID, t.Version, t.Task))
 		step := plan.TaskStep(plan.ActUpdate, plan.CauseRevision, &t.Task, plan.InPlaceReason)
-		step.Fields = fields
+		if step.Fields = fields; len(s.renewed) > 0 {
+			s.item = append(s.item, s.recordVolumes(t.Node, s.target, t.Slot)...)
+			step.Action, step.Joined = plan.ActReplace, s.renewed
+			step.Reason = plan.Reasonf(rollout.ReasonUpdate, "replaces only %s in %s", state.ListSome(s.renewed), t.ID)
+		}
 		s.addStep(step)
 	}
 }
@@ -277,6 +281,11 @@ func (s *serviceDraft) reportRolloutEnd() {
 
 // checkPorts records whether clients can reach the service.
 func (s *serviceDraft) checkPorts() {
+	isPending := func(t rollout.Task) bool { return t.Current && t.IsRenewalPending(&t.Report) }
+	if len(s.slots) > 0 && slices.ContainsFunc(s.slots[0].Tasks, isPending) {
+		s.svc.LastDownSeconds = 0 // the old container still serves
+		return
+	}
 	r := answers.CheckPorts(answers.Service{
 		View: s.v, Now: s.now.Log, Wall: s.now.Wall, Key: s.key, Name: s.service,
 		Planned: s.svc, Target: s.target, Slots: s.slots, DownSince: s.downSince,

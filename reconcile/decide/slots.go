@@ -77,13 +77,24 @@ func (s *serviceRun) gatherSlots(
 		awaitsRotation := t.HasOldValues && svc.Stable == svc.Target
 		if !t.Outdated && t.Spec != svc.Target && t.Spec != svc.Instead && !awaitsRotation {
 			s.compareWithTarget(&t, target, effects)
+			if !absent && s.displaced[t.ID] == "" {
+				s.renewIfPossible(&t, &svc, target)
+			}
 			if t.Current && t.Desired != state.DesiredStop && !absent && !s.needsStableSpec(&t, &svc, target) {
 				adopt = append(adopt, t)
 			}
+		} else if s.resumesAfterRefusedUndo(&t, &svc) {
+			s.beginRenewal(&t, &svc, target, nil)
+			adopt = append(adopt, t)
+		} else if t.NeedsTask() {
+			t.Current, t.Outdated = false, true
 		}
 		if t.Current && !absent {
 			s.plan.WakeAt(s.name, probation.ExcuseExit(s.v, &t, &svc, target, s.now.Log))
 			s.plan.WakeAt(s.name, probation.Excuse(&t, &svc, target, s.now.Log))
+			if s.dry == nil {
+				t.ShowRenewal(&svc)
+			}
 			s.plan.WakeAt(s.name, answers.RequireServing(&t, &svc, target, s.now.Log, s.dry != nil))
 			s.trackImageWait(&t, &svc)
 		} else if !absent && t.Done.IsZero() && t.Desired == state.DesiredRun { // it must not displace the one that serves

@@ -44,7 +44,9 @@ func (s *serviceRun) tendTasks(slots []rollout.Slot) state.Item {
 	for _, slot := range slots {
 		for i := range slot.Tasks {
 			t := &slot.Tasks[i]
-			item = append(item, images.RecordDigests(s.v, t, learnt)...)
+			if !t.IsRenewalPending(&t.Report) { // its report has the digests of an earlier spec
+				item = append(item, images.RecordDigests(s.v, t, learnt)...)
+			}
 			if t.Desired == state.DesiredStop && t.Report.Phase == state.PhaseGone && !s.isItemFull(item) {
 				item = append(item, plan.DeleteTask(s.v, t.ID, t.Version)...)
 			}
@@ -110,7 +112,7 @@ func (s *serviceRun) applyMoves(
 			item = append(item, state.Put(t.ID, t.Version, t.Task))
 		case rollout.Stop:
 			m.Why = s.stopReason(m)
-			item = append(item, s.stopTask(t.Task, t.Version, causeOf(m.Why), m.Why))
+			item = append(item, s.stopTask(t.Stored(), t.Version, causeOf(m.Why), m.Why))
 			s.simulateStop(t.Task)
 		}
 	}
@@ -309,6 +311,7 @@ func (s *serviceRun) assignTask(
 		Backup:       s.run.Backup,
 		IsAuthorized: s.run.Backup != "",
 		Credentials:  s.credentialsForTask(target),
+		AwaitedPorts: s.awaitedPorts(m),
 	}
 	if m.Ready {
 		t.Desired = state.DesiredReady

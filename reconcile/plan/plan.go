@@ -83,6 +83,8 @@ type Step struct {
 
 	Images   []ImageChange     `json:"images,omitempty"`  // that it replaces; dry runs only
 	LastDown manifest.Duration `json:"lastDown,omitzero"` // how long the service's last update left it without a ready task
+	// Joined names the only containers that are replaced. Their task keeps running.
+	Joined []string `json:"joined,omitempty"`
 	// ClientsWait is set if new connections will wait for the new task instead of failing. Only dry runs set it.
 	ClientsWait bool `json:"clientsWait,omitempty"`
 }

@@ -17,6 +17,8 @@ type Cause struct {
 	Code    CauseCode `json:"code,omitempty"`
 	Service string    `json:"service,omitempty"` // name of the service whose rollout or tasks it is about
 	Task    string    `json:"task,omitempty"`    // ID of the task that is at fault
+	// Container is the joined service in that task whose update has failed.
+	Container string `json:"container,omitempty" since:"16"`
 	// Summary is a few words that quote no program and no registry, so they may be published.
 	Summary string `json:"summary,omitempty"`
 	// Site is the [Site.URL] that fails.

@@ -76,6 +76,21 @@ func (w writer) task(o *Task) writer {
 	if o.SkipsPreStart {
 		w = w.key("skipsPreStart").boolean(o.SkipsPreStart)
 	}
+	if len(o.AwaitedPorts) > 0 {
+		w = w.key("awaitedPorts").value(o.AwaitedPorts)
+	}
+	if len(o.Renewals) > 0 {
+		w = w.key("renewals").value(o.Renewals)
+	}
+	if len(o.Renewing) > 0 {
+		w = w.key("renewing").value(o.Renewing)
+	}
+	if !o.RenewedIn.IsZero() {
+		w = w.key("renewedIn").time(o.RenewedIn)
+	}
+	if o.StopsRenewing {
+		w = w.key("stopsRenewing").boolean(o.StopsRenewing)
+	}
 	return append(w, '}')
 }
 
@@ -251,6 +266,9 @@ func (w writer) service(o *Service) writer {
 	if o.PreStarted != "" {
 		w = w.key("preStarted").text(o.PreStarted)
 	}
+	if !equalEarlyPorts(&o.Early, &EarlyPorts{}) {
+		w = w.key("early").value(o.Early)
+	}
 	if !o.InterruptedAt.IsZero() {
 		w = w.key("interruptedAt").time(o.InterruptedAt)
 	}
@@ -308,7 +326,16 @@ func equalGap(a, b *Gap) bool {
 		a.Began.Equal(b.Began) &&
 		a.Released.Equal(b.Released) &&
 		a.IsOver == b.IsOver &&
-		a.Last == b.Last
+		a.Last == b.Last &&
+		a.Next == b.Next
+}
+
+func equalEarlyPorts(a, b *EarlyPorts) bool {
+	if a == nil || b == nil {
+		return a == b
+	}
+	return a.Since.Equal(b.Since) &&
+		slices.Equal(a.Open, b.Open)
 }
 
 func equalService(a, b *Service) bool {
@@ -373,6 +400,7 @@ func equalService(a, b *Service) bool {
 		a.IsUndone == b.IsUndone &&
 		a.HasServed == b.HasServed &&
 		a.PreStarted == b.PreStarted &&
+		equalEarlyPorts(&a.Early, &b.Early) &&
 		a.InterruptedAt.Equal(b.InterruptedAt)
 }
 

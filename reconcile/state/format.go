@@ -52,4 +52,5 @@ const (
 	LeaderlessFormat     = 12 // [Task.IsAuthorized] and [LocalStops]
 	PollingFormat        = 12 // [Stack.Sites], and reports of the certificates of sites
 	WorkersFormat        = 15 // [Service.HasServed], without which a server would count as a worker
+	ReplacementsFormat   = 16 // [Report.Keeps], [EarlyPorts], [Gap.Next], [Task.AwaitedPorts] and [Task.Renewals]
 )

@@ -21,6 +21,26 @@ type Gap struct {
 	IsOver   bool      `json:"over,omitempty" since:"15"`    // the successor serves, or has failed
 	// Last is the length of the latest gap that ended with a serving successor.
 	Last manifest.Duration `json:"last,omitzero" since:"15"`
+	// Next is the generation of a later task that takes the successor's place, and its clients, once it is prepared.
+	Next int `json:"next,omitempty" since:"16"`
+}
+
+// Awaits reports whether clients wait for a task of a generation, or may do so later.
+func (g *Gap) Awaits(gen int) bool { return g.Waits && (gen == g.Gen || gen == g.Next) }
+
+// Traffic is a part of what clients send to a service.
+type Traffic string
+
+// The parts that a stopping task can keep.
+const (
+	TrafficUDP Traffic = "udp"
+	TrafficAll Traffic = "all"
+)
+
+// EarlyPorts are the published ports that lead to a task before it is ready, because no other one serves.
+type EarlyPorts struct {
+	Since time.Time `json:"since,omitzero" since:"16"` // log time from which it has listened on a port without a site
+	Open  []string  `json:"open,omitempty" since:"16"` // as in [Sockets]
 }
 
 // HasBegun reports whether all tasks of a service that are older than the successor were told to stop.
@@ -41,5 +61,5 @@ func (g *Gap) HasWaitedSince(t time.Time) bool {
 // AwaitsClients reports whether the clients of a service will wait for one of its tasks, or do so now.
 func AwaitsClients(v *View, t *Task) bool {
 	svc := v.Services.Ref(t.Key())
-	return svc != nil && svc.Value.Gap.Waits && svc.Value.Gap.Gen == t.Gen
+	return svc != nil && svc.Value.Gap.Awaits(t.Gen)
 }

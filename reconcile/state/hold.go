@@ -69,6 +69,8 @@ type Hold struct {
 	Purpose string `json:"purpose,omitempty" since:"15"`
 	// Writers are the programs that Docker runs on the host paths of an ejected stack.
 	Writers []HoldWriter `json:"writers,omitempty" since:"15"`
+	// Renewed is a task of which only the containers of [Task.Renewing] stop.
+	Renewed string `json:"renewed,omitempty" since:"16"`
 
 	sparesRunning bool // the targets are unreadable, or their node stops them
 }

@@ -124,6 +124,8 @@ type Service struct {
 	HasServed bool `json:"served,omitempty" since:"15"`
 	// PreStarted is the latest spec that got past pre_start. Without it, even a rollback runs the steps.
 	PreStarted string `json:"preStarted,omitempty" since:"16"`
+	// Early has the ports of a task that is still starting.
+	Early EarlyPorts `json:"early,omitzero" since:"16"`
 	// InterruptedAt is the log time at which a hold stopped it after its part in an unfinished deployment had begun.
 	InterruptedAt time.Time `json:"interruptedAt,omitzero" since:"15"`
 }

@@ -61,6 +61,16 @@ type Task struct {
 	Backup string `json:"backup,omitempty" since:"12"`
 	// SkipsPreStart is set if the steps of pre_start have run for an earlier task.
 	SkipsPreStart bool `json:"skipsPreStart,omitempty" since:"16"`
+	// AwaitedPorts are those that its predecessor had open. A task that moves is not ready before it listens on them.
+	AwaitedPorts []string `json:"awaitedPorts,omitempty" since:"16"`
+
+	// Renewals has the containers that an update has replaced while the task kept running, by name.
+	Renewals map[string]Renewal `json:"renewals,omitempty" since:"16"`
+	// Renewing names those of the latest update, which has also reset Made. RenewedIn is the start of its deployment.
+	Renewing  []string  `json:"renewing,omitempty" since:"16"`
+	RenewedIn time.Time `json:"renewedIn,omitzero" since:"16"`
+	// StopsRenewing keeps them stopped, because their data is being restored.
+	StopsRenewing bool `json:"stopsRenewing,omitempty" since:"16"`
 }
 
 // ReleaseOfTask is [View.ReleaseOf] for a task of the stack, which may name its own release.
@@ -182,6 +192,10 @@ type Report struct {
 	CopyTime manifest.Duration `json:"copyTime,omitzero" since:"16"`
 	// HasUsedDatabase is set once the task's new image has had a reply from the port of a database that no checkpoint has.
 	HasUsedDatabase bool `json:"usedDatabase,omitempty" since:"16"`
+	// Keeps is the traffic that a stopping task takes while no other one serves.
+	Keeps Traffic `json:"keeps,omitempty" since:"16"`
+	// Renewed has the containers of [Task.Renewals].
+	Renewed map[string]Renewed `json:"renewed,omitempty" since:"16"`
 }
 
 // Outage spans the failures of a task that follow each other closely. Its times are seconds on the node's clock.

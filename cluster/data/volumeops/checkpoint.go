@@ -125,6 +125,9 @@ func (k *keeper) Prepare(ctx context.Context, task state.Task, digests map[strin
 	if err := k.recordLinks(ctx, k.View().ServiceSpec(task.Spec), task.Stack); err != nil {
 		k.Logger.Warn("failed to prepare a checkpoint", "task", task.ID, "err", err)
 	}
+	if len(task.Renewing) > 0 { // the same task may have been prepared for another spec
+		k.requests.Delete(task.ID)
+	}
 	request := k.requestFor(task, digests)
 	request.IsFinal = false
 	k.requests.Store(task.ID, request) // its predecessor may be gone by the start
@@ -475,7 +478,7 @@ func (k *keeper) splitByWriters(drafts []*draft) (stopped, running []*draft) {
 	for _, d := range drafts {
 		switch {
 		case d.Skipped != "":
-		case slices.ContainsFunc(tasks, d.isWrittenBy):
+		case d.HasJoinedWriter, slices.ContainsFunc(tasks, d.isWrittenBy):
 			running = append(running, d)
 		default:
 			stopped = append(stopped, d)

@@ -134,7 +134,7 @@ func databasesToWatch(v *state.View, t state.Task) []string {
 func (k *keeper) beginWatch(task string, drafts, stopped []*draft, unit []*database, host *hostWatch) {
 	v, nets := k.View(), k.Worker.TaskNetwork()
 	e, _ := v.Tasks.Get(task)
-	spec := v.ServiceSpec(e.Value.Spec)
+	spec := e.Value.UpdatedPart(v.ServiceSpec(e.Value.Spec))
 	w := &watch{observed: observed{task: e.Value}, since: time.Now().Add(-clockTick), host: host}
 	w.databases = databasesToWatch(v, e.Value)
 	hasSharedStorage := checkpoint.SharedStorageOf(v, e.Value.Stack, spec) != ""
@@ -160,7 +160,11 @@ func (k *keeper) beginWatch(task string, drafts, stopped []*draft, unit []*datab
 		}
 	}
 	w.addresses = workflow.AddressesOf(v, true, members...)
-	if err := nets.WatchUnit(task, w.addresses, false); err != nil {
+	count := func() error { return nets.WatchUnit(task, w.addresses, false) }
+	if len(e.Value.Renewing) > 0 {
+		count = func() error { return nets.WatchJoined(task, w.addresses) }
+	}
+	if err := count(); err != nil {
 		k.Logger.Warn("cannot watch for clients; a failure will not be undone automatically", "task", task, "err", err)
 		return
 	}
@@ -275,7 +279,7 @@ func (k *keeper) contactOf(o *observed, mustHaveStopped bool) network.Contact {
 	if final := o.final.Load(); final != nil {
 		return *final
 	}
-	if mustHaveStopped {
+	if keepsNamespace := len(o.task.Renewing) > 0; mustHaveStopped && !keepsNamespace {
 		return network.Contact{Members: true, Others: true, Servers: true}
 	}
 	w := k.watchOf(o.task.ID)

@@ -40,6 +40,11 @@ func (m *Manager) clusterVIP(
 		}
 	}
 	vip.Translated = withoutIdentities(vip.Translated, len(vip.Backends))
+	for i := 0; i < len(all) && !slices.ContainsFunc(backends, endpoints.Service.CanAnswer); i++ {
+		if f := all[i].Manifest.Frontend(ip.Name); f != nil && f.Slot == 0 {
+			vip.Translated = withKeptUDP(vip.Translated, all[i].Tasks, ip.Network)
+		}
+	}
 	owner, ports := endpoints.RoutedPorts(ip, backends)
 	for _, destination := range m.proxy.Destinations {
 		if destination.Addr() != vip.Addr {

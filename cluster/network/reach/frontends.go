@@ -63,6 +63,11 @@ func frontendPorts(serving []endpoints.Task, id string) (out []network.Translati
 		for _, f := range t.Manifest.Frontends {
 			for i := 0; i < len(f.Ports) && !f.Headless; i++ {
 				p := f.Ports[i]
+				socket := endpoints.SocketName(p.Target, p.Protocol)
+				isOpen := func(t endpoints.Task) bool { return slices.Contains(t.OpenPorts(), socket) }
+				if t.IsKnownToLack(socket) && slices.ContainsFunc(serving, isOpen) {
+					continue
+				}
 				at := slices.IndexFunc(out, func(o network.Translation) bool {
 					return o.Port == p.Port && string(o.Protocol) == p.Protocol
 				})

@@ -59,17 +59,16 @@ func (m *Manager) discovery(
 			if len(s.Manifest.Frontends) > 0 {
 				serving = endpoints.ReadyOrAwaited(routable)
 			}
-			vip.Backends, vip.Translated = endpoints.Addrs(serving, id), translations(serving, id)
-			vip.Canary, vip.Weight = s.CanaryShare(serving, id)
+			vip.Backends = endpoints.Addrs(serving, id) // peers need the names of tasks before those listen
+			seen, hidden := visible.split(routable, id)
 			for _, addr := range s.VirtualIPs(id) {
-				own := vip
+				own := balance(s, serving, seen, id)
 				own.Addr = m.virtualIP(addr, id)
 				if own.Addr.IsValid() && vip.Addr.IsValid() {
 					vips = append(vips, own)
 				}
 			}
 			// Task records come first so that a reverse lookup returns a name for that same address.
-			seen, hidden := visible.split(routable, id)
 			add(m.slotRecords(view, seen, id))
 			add(markElsewhere(m.slotRecords(view, hidden, id)))
 			add(m.serviceRecords(s, vip))

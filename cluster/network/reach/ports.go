@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"strconv"
 
 	"github.com/gitopsd/gitopsd/cluster/network"
 	"github.com/gitopsd/gitopsd/reconcile/network/endpoints"
@@ -53,6 +54,7 @@ func publications(view *state.View, all []endpoints.Publication) (published, exp
 	for _, p := range all {
 		onMesh[p.Service] = onMesh[p.Service] || p.Mesh
 	}
+	uses := map[string]int{}
 	for _, p := range all {
 		s := network.Service{Key: p.Service, Ports: hostPorts(p.Ports), Backends: p.Backends}
 		switch {
@@ -62,6 +64,9 @@ func publications(view *state.View, all []endpoints.Publication) (published, exp
 			exposed = append(exposed, network.Service{Key: s.Key, Ports: hostPorts(p.LocalPorts), Backends: p.Local})
 		case !p.Mesh && onMesh[p.Service]:
 			s.Key += "/host" // these ports have their own backends
+		}
+		if uses[s.Key]++; uses[s.Key] > 1 { // so have these, during a replacement
+			s.Key += "/" + strconv.Itoa(uses[s.Key])
 		}
 		published = append(published, s)
 	}

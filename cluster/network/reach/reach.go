@@ -47,7 +47,9 @@ type Pass struct {
 	Reports  map[string]state.Report    // by task; newer than those of the view
 	// IPv6Ports has, by task, the open ports on which it also listens over IPv6, as in [state.Sockets].
 	IPv6Ports map[string][]string
-	IsBehind  bool // the view may be from before the replica caught up
+	// RenewedPorts has, by task, the TCP ports whose clients wait while one of its containers is replaced.
+	RenewedPorts map[string][]uint16
+	IsBehind     bool // the view may be from before the replica caught up
 }
 
 // Result is what the worker must record after a pass.

@@ -1,8 +1,10 @@
 package reach
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"net"
 	"net/netip"
 	"os"
 	"reflect"
@@ -43,6 +45,7 @@ type wait struct {
 	until       time.Time
 	listensAt   time.Time // when its first port was seen
 	wasWithheld bool      // so it has answered a check when it is admitted
+	nodeAddrs   []netip.Addr
 	lastErr     string
 }
 
@@ -56,22 +59,34 @@ func (m *Manager) applyWaits(ctx context.Context, services []endpoints.Service, 
 	m.waits = map[string]*wait{}
 	for _, s := range services {
 		mayBeFiltered := s.Gap.Waits || m.pass.View.At.Before(s.Gap.Released.Add(state.WaitLimit+network.RefusalTime))
-		at := slices.IndexFunc(s.Tasks, func(t endpoints.Task) bool { return t.Gen == s.Gap.Gen && t.Node == m.cfg.Node })
-		if !mayBeFiltered || at < 0 {
-			continue
-		}
-		t := s.Tasks[at]
-		w := former[t.ID]
-		if delete(former, t.ID); w == nil {
-			w = &wait{}
-			if t.IsAwaited { // an earlier agent has begun it
-				w.until = now.Add(waiter.WaitLeft(t.ID))
+		for i := 0; mayBeFiltered && i < len(s.Tasks); i++ {
+			t := s.Tasks[i]
+			w, isKnown := former[t.ID]
+			isSuperseded := isKnown && s.Gap.Waits && t.Desired == state.DesiredStop // its clients find the next one
+			if t.Node != m.cfg.Node || t.Gen != s.Gap.Gen && t.Gen != s.Gap.Next && !isSuperseded {
+				continue
+			}
+			if delete(former, t.ID); !isKnown {
+				w = &wait{}
+				if t.IsAwaited { // an earlier agent has begun it
+					w.until = now.Add(waiter.WaitLeft(t.ID))
+				}
+			}
+			m.waits[t.ID] = w
+			if !isSuperseded && (w.applied == nil || !w.applied.IsOver()) {
+				wake = plan.Earlier(wake, m.applyWait(ctx, waiter, w, services, s, t, now))
 			}
 		}
-		m.waits[t.ID] = w
-		if w.applied == nil || !w.applied.IsOver() {
-			wake = plan.Earlier(wake, m.applyWait(ctx, waiter, w, services, s, t, now))
+	}
+	for task, ports := range m.pass.RenewedPorts {
+		w := cmp.Or(former[task], m.waits[task], &wait{})
+		delete(former, task)
+		m.waits[task] = w
+		if next := (network.Wait{Ports: ports, IsPassive: true}); !reflect.DeepEqual(&next, w.applied) || !now.Before(w.renewAt) {
+			m.warnOnChange(&w.lastErr, "waiting clients", waiter.SetWait(ctx, task, next, state.WaitLimit))
+			w.applied, w.renewAt = &next, now.Add(state.WaitLimit/2)
 		}
+		wake = plan.Earlier(wake, w.renewAt)
 	}
 	for task, w := range former {
 		if w.applied != nil && !w.applied.IsOver() {
@@ -99,6 +114,10 @@ func (m *Manager) applyWait(
 	switch {
 	case isCutShort:
 		w.until = now
+	case len(endpoints.Keeping(s.Tasks, "tcp")) > 0: // the gap begins again when that task leaves
+		if !w.until.IsZero() {
+			w.until, w.renewAt = time.Time{}, now
+		}
 	case t.IsAwaited && w.until.IsZero():
 		w.until = now.Add(state.WaitLimit)
 		w.renewAt = now
@@ -108,12 +127,16 @@ func (m *Manager) applyWait(
 		lifetime = max(0, w.until.Sub(now))
 	}
 	next := network.Wait{IsAdmitted: isAdmitted, Proxies: neighboursOf(t, services, discovery.IsProxy)}
+	isEarly := func(p uint16, protocol string) bool { return s.IsOpenEarly(t, endpoints.SocketName(p, protocol)) }
 	if lifetime > 0 {
-		next.Ports = slices.DeleteFunc(slices.Clone(s.Gap.Ports), func(p uint16) bool { return isAdmitted && slices.Contains(open, p) })
+		next.Ports = slices.DeleteFunc(slices.Clone(s.Gap.Ports), func(p uint16) bool {
+			return (isAdmitted || isEarly(p, "tcp")) && slices.Contains(open, p)
+		})
+		next.Own = m.ownDestinations(s, w, next.Ports)
 		wake = plan.Earlier(wake, w.until)
 	}
 	if isReroutedEverywhere := !s.Gap.Waits && now.After(w.until.Add(waitRenewal)); !isAdmitted && !isReroutedEverywhere {
-		next.Refused = routedPorts(&s.Gap, t.Manifest)
+		next.Refused = slices.DeleteFunc(routedPorts(&s.Gap, t.Manifest), func(p uint16) bool { return isEarly(p, "tcp") || isEarly(p, "udp") })
 	}
 	if len(open) > 0 && !next.IsOver() {
 		next.Callers = callersOf(t, services)
@@ -127,6 +150,34 @@ func (m *Manager) applyWait(
 		w.applied, w.renewAt = &next, plan.Later(now.Add(waitRenewal), w.until)
 	}
 	return plan.Earlier(wake, w.renewAt)
+}
+
+// ownDestinations returns the ways by which a successor would reach its own waiting ports.
+func (m *Manager) ownDestinations(s endpoints.Service, w *wait, waiting []uint16) []network.Destinations {
+	if w.nodeAddrs == nil {
+		local, _ := net.InterfaceAddrs() // those in the log may do
+		for _, addr := range local {
+			prefix, _ := netip.ParsePrefix(addr.String())
+			w.nodeAddrs = append(w.nodeAddrs, prefix.Addr())
+		}
+		for _, n := range m.pass.View.Nodes.All() {
+			addr, _ := netip.ParseAddr(n.Value.Addr)
+			w.nodeAddrs = append(w.nodeAddrs, addr)
+		}
+		w.nodeAddrs = slices.DeleteFunc(w.nodeAddrs, func(addr netip.Addr) bool { return !addr.Is4() || addr.IsLoopback() })
+	}
+	published, virtual := network.Destinations{Addrs: w.nodeAddrs}, network.Destinations{Ports: waiting}
+	for _, p := range endpoints.Ports(s.Service, s.Manifest) {
+		if p.Proto() == "tcp" && slices.Contains(waiting, p.Target) {
+			published.Ports = append(published.Ports, p.Published)
+		}
+	}
+	for _, id := range state.Keys(s.VIPs) {
+		if addr, err := netip.ParseAddr(s.VIPs[id]); err == nil {
+			virtual.Addrs = append(virtual.Addrs, addr)
+		}
+	}
+	return []network.Destinations{published, virtual}
 }
 
 // servesAt returns from when a task that listens can be expected to answer.

@@ -88,7 +88,7 @@ func (r *request) streamEvents() error {
 		for _, e := range diff(before, after) {
 			if matches(e.Message) {
 				held = append(held, e.Message)
-				isDue = isDue || !e.isUnroutable || !hasTraefikAgent(r.Request)
+				isDue = isDue || !e.isUnroutable || !r.client.isFromTraefik(r.Request)
 			}
 		}
 		before = after

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile/sites/discovery"
 )
 
 const (
@@ -174,7 +175,7 @@ func (c *client) handler(lifetime context.Context) http.Handler {
 		w.Header().Set("Api-Version", apiVersion)
 		w.Header().Set("Ostype", "linux")
 		w.Header().Set("Content-Type", "application/json")
-		if hasTraefikAgent(req) {
+		if c.isFromTraefik(req) {
 			c.isTraefik.Store(true)
 		}
 		c.isKnown.Store(true)
@@ -234,4 +235,9 @@ func (r *request) send(value any) error {
 
 func (r *request) listNothing() error { return r.send([]struct{}{}) }
 
-func hasTraefikAgent(r *http.Request) bool { return strings.HasPrefix(r.UserAgent(), "Traefik") }
+// isFromTraefik knows Traefik by its task, because releases before 3.6.1 send no name. The name identifies it behind a
+// proxy of the socket.
+func (c *client) isFromTraefik(r *http.Request) bool {
+	t, _ := c.View().Tasks.Get(c.task)
+	return strings.HasPrefix(r.UserAgent(), "Traefik") || discovery.IsDockerTraefik(c.View().ServiceSpec(t.Value.Spec))
+}

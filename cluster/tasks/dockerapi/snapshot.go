@@ -118,7 +118,7 @@ func (c *client) current(req *http.Request) (*snapshot, error) {
 		return nil, api.Deniedf("", "task %s was removed", c.task)
 	}
 	isOfSwarm := strings.HasPrefix(req.URL.Path, "/services") || strings.HasPrefix(req.URL.Path, "/tasks")
-	if hasTraefikAgent(req) && !isOfSwarm && canUseVirtualIPs(c.View(), c.task) && network.HasBridgeNetfilter() {
+	if !isOfSwarm && canUseVirtualIPs(c.View(), c.task) && network.HasBridgeNetfilter() {
 		own.traefik = c.task
 	}
 	return c.snapshotOf(own), nil
@@ -169,13 +169,16 @@ func (s *snapshot) addService(stack string, found endpoints.Service) {
 	svc.labels = merge(svc.spec.Labels, map[string]string{labelNamespace: project})
 	s.services = append(s.services, svc)
 	isReady := map[string]bool{}
-	for _, t := range endpoints.Ready(found.Tasks) {
+	for _, t := range endpoints.Listening(endpoints.Serving(found.Tasks), s.proxiedPort) {
 		isReady[t.ID] = true
 	}
 	var tasks []*task
 	for _, candidate := range found.Tasks {
 		t := &task{Task: candidate.Task, service: svc, spec: candidate.Manifest, isReady: isReady[candidate.ID]}
 		t.report, _ = s.view.Reports.Get(t.ID)
+		if t.isReady && t.Desired == state.DesiredStop { // no other task serves
+			t.report.Value.Phase = state.PhaseRunning
+		}
 		tasks = append(tasks, t)
 	}
 	if len(svc.vips) > 0 {
@@ -190,6 +193,24 @@ func (s *snapshot) addService(stack string, found endpoints.Service) {
 		t.report.Value.Phase, t.report.At = state.PhaseComplete, stopped.Made
 		s.addTask(t)
 	}
+}
+
+// proxiedPort returns the port to which Traefik would send requests: that of a label, or the lowest one of the image.
+func (s *snapshot) proxiedPort(t endpoints.Task) string {
+	for i := range t.Manifest.Containers {
+		labels := merge(t.Manifest.Labels, merge(t.Manifest.Containers[i].Labels, map[string]string{}))
+		for _, key := range state.Keys(labels) {
+			if strings.HasPrefix(key, "traefik.") && strings.HasSuffix(strings.ToLower(key), ".loadbalancer.server.port") {
+				return labels[key] + "/tcp"
+			}
+		}
+	}
+	report, _ := s.view.Reports.Get(t.ID)
+	exposed := &state.Report{Sockets: &state.Sockets{Open: report.Value.Exposed[t.Manifest.Main().Name]}}
+	if ports := endpoints.OpenTCPPorts(exposed); len(ports) > 0 {
+		return endpoints.SocketName(slices.Min(ports), "tcp")
+	}
+	return ""
 }
 
 func (s *snapshot) addTask(t *task) {

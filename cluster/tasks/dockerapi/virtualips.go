@@ -64,7 +64,7 @@ func bridgeGap(svc endpoints.Service, tasks []*task) {
 		return
 	}
 	for _, t := range tasks {
-		if t.Gen == svc.Gap.Gen || t.Gen < svc.Gap.Gen && t.hasContainers() && !t.started().IsZero() {
+		if svc.Gap.Awaits(t.Gen) || t.Gen < svc.Gap.Gen && t.hasContainers() && !t.started().IsZero() {
 			t.isReady = true
 			t.report.Value.Phase = state.PhaseRunning
 		}

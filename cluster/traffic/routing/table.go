@@ -59,7 +59,7 @@ func newLayout(v *state.View, node string, o endpoints.Observer, services []stri
 		stable, canary, _ := tasksBehind(r)
 		l.addLocalPorts(append(stable, canary...), r, func(t endpoints.Task) uint16 { return r.On(t).Port })
 		for _, helper := range r.AllHelpers(o) {
-			l.addLocalPorts(endpoints.Ready(helper.Service.Tasks), r, func(endpoints.Task) uint16 { return helper.Port })
+			l.addLocalPorts(endpoints.Serving(helper.Service.Tasks), r, func(endpoints.Task) uint16 { return helper.Port })
 		}
 	}
 	return l
@@ -222,7 +222,9 @@ func (l *layout) addRules(out *ingress.Route, r routes.Route) {
 		}
 		for _, helper := range r.Helpers(rule, l.observer) {
 			at := func(endpoints.Task) *manifest.Route { return &manifest.Route{Port: helper.Port} }
-			pool := l.addPool(ingress.Pool{Stable: ingress.Group{Backends: l.backends(endpoints.Ready(helper.Service.Tasks), at)}})
+			portOf := func(endpoints.Task) string { return endpoints.SocketName(helper.Port, "tcp") }
+			serving := endpoints.Listening(endpoints.Serving(helper.Service.Tasks), portOf)
+			pool := l.addPool(ingress.Pool{Stable: ingress.Group{Backends: l.backends(serving, at)}})
 			if helper.Key == routes.ForwardAuthKey {
 				target.AuthPool = pool
 			} else {
@@ -281,13 +283,14 @@ func tasksBehind(r routes.Route) (stable, canary []endpoints.Task, weight int) {
 	if r.Redirect.To != "" {
 		return nil, nil, 0
 	}
-	return splitVersions(r.Service)
+	portOf := func(t endpoints.Task) string { return endpoints.SocketName(r.On(t).Port, "tcp") }
+	return splitVersions(r.Service, endpoints.Listening(endpoints.Serving(r.Service.Tasks), portOf))
 }
 
-// splitVersions divides the ready tasks, and returns the canary's percentage of the requests.
-func splitVersions(s *endpoints.Service) (stable, canary []endpoints.Task, weight int) {
+// splitVersions divides the serving tasks, and returns the canary's percentage of the requests.
+func splitVersions(s *endpoints.Service, serving []endpoints.Task) (stable, canary []endpoints.Task, weight int) {
 	hasCanary := s.Manifest.BlueGreen == nil && rollout.Canary(*s.Service, s.Manifest)
-	for _, t := range endpoints.Ready(s.Tasks) {
+	for _, t := range serving {
 		if hasCanary && t.Spec == s.Target {
 			canary = append(canary, t)
 		} else {

@@ -191,7 +191,7 @@ func (r *router) listTraffic(ctx context.Context, reader api.Reader, q api.Stack
 		nodes, errs := gather()
 		s := endpoints.Find(v, endpoints.Observer{}, key)
 		stable, canary := counterKeys(key, s.Service)
-		_, _, weight := splitVersions(&s)
+		_, _, weight := splitVersions(&s, endpoints.Ready(s.Tasks))
 		out = append(out, api.ServiceTraffic{
 			Stack:       stack,
 			Service:     name,

@@ -31,7 +31,7 @@ type DataCheck func(v *state.View, t state.Task, spec *manifest.Service, stack *
 
 // checkData runs the data check if the action would create or mount the task's volumes.
 func (j *Job) checkData() error {
-	mounts := j.Action.Verb == converge.Create || j.Action.Verb == converge.Renew || j.Action.Verb == converge.Start
+	mounts := slices.Contains([]converge.Verb{converge.Create, converge.Renew, converge.Replace, converge.Start}, j.Action.Verb)
 	if !mounts || j.DataCheck == nil {
 		return nil
 	}
@@ -97,7 +97,11 @@ func (j *Job) prepareData(ctx context.Context, out Result) Result {
 func (j *Job) keepDataBeforeStart(ctx context.Context) error {
 	idOf := func(name string) string { return ContainerID(j.Task.ID, name, j.Task.Spec.Name, j.Action.Attempt) }
 	first := j.ofAttempt(j.Task.Spec.StartOrder())[0]
-	if j.DataKeeper == nil || j.hasRun() || !slices.Contains(j.Action.Containers, idOf(first.Name)) {
+	isFirstStart := !j.hasRun() && slices.Contains(j.Action.Containers, idOf(first.Name))
+	isRenewed := slices.ContainsFunc(j.Task.Renewing, func(name string) bool {
+		return j.Task.AwaitsRenewal(&j.Task.Last, name) && slices.Contains(j.Action.Containers, idOf(name))
+	})
+	if j.DataKeeper == nil || !isFirstStart && !isRenewed {
 		return nil
 	}
 	j.DataKeeper.BeforeStart(ctx, j.Task.Task, j.imageDigests(nil), func(name string) int {

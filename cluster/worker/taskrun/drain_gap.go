@@ -5,6 +5,7 @@ import (
 	"maps"
 	"net/netip"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/network"
@@ -56,8 +57,8 @@ func (j *Job) drainForSuccessor(ctx context.Context) bool {
 }
 
 // resetIdleProxies ends the idle connections of proxies to a stopping task, until stop is called. Apache waits for them
-// until its keep-alive time is over, and gunicorn waits for an unused one until it is killed.
-func (j *Job) resetIdleProxies(ctx context.Context) (stop func()) {
+// until its keep-alive time is over, and gunicorn waits for an unused one until it is killed. It pauses while the task serves.
+func (j *Job) resetIdleProxies(ctx context.Context, isServing *atomic.Bool) (stop func()) {
 	ctx, stop = context.WithCancel(ctx)
 	finder, ok := j.cfg.Network.(idleFinder)
 	if !ok || j.View == nil || len(j.Task.Addrs) == 0 {
@@ -67,12 +68,12 @@ func (j *Job) resetIdleProxies(ctx context.Context) (stop func()) {
 		if !ctxtime.Sleep(ctx, proxyPatience) {
 			return
 		}
-		for proxies := j.proxyAddresses(); len(proxies) > 0; {
+		for proxies := j.proxyAddresses(); len(proxies) > 0 && ctx.Err() == nil; ctxtime.Sleep(ctx, idleWhileDown) {
+			if isServing.Load() {
+				continue
+			}
 			if err := finder.ResetIdle(j.Task.ID, proxies, idleWhileDown); err != nil {
 				j.log.Debug("failed to reset idle connections", "task", j.Task.ID, "err", err)
-			}
-			if !ctxtime.Sleep(ctx, idleWhileDown) {
-				return
 			}
 		}
 	}()

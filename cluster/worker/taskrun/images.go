@@ -16,10 +16,14 @@ import (
 )
 
 // Pull pulls the images of the task. A tag without a digest is resolved now, once.
-func (j *Job) Pull(ctx context.Context) Result {
+func (j *Job) Pull(ctx context.Context) Result { return j.pullSome(ctx, nil) }
+
+// pullSome pulls the images of some containers, or without names those of all.
+func (j *Job) pullSome(ctx context.Context, names []string) Result {
 	out := Result{Images: map[string]runtime.Image{}}
-	for i := range j.Task.Spec.Containers {
-		c := &j.Task.Spec.Containers[i]
+	containers := j.Task.Spec.Only(names).Containers
+	for i := range containers {
+		c := &containers[i]
 		img, err := j.EnsureImage(ctx, c)
 		if err != nil {
 			if out.Err = err; !errors.Is(err, runtime.ErrImageMissing) { // that error names the image

@@ -39,15 +39,24 @@ type Job struct {
 	View        *state.View // at the start, so that all values of an action are from one lease
 	Credentials uint64      // log index of the leased credentials that the task had then
 
+	// Keeps is [state.Report.Keeps] of a task that is to be removed. SetKeeps changes it, and returns once this node
+	// routes accordingly.
+	Keeps    state.Traffic
+	SetKeeps func(state.Traffic)
+	// FormerImages has the images of the containers that an update replaces. Images and Digests lack those.
+	FormerImages map[string]runtime.Image
+
 	LateHooks *sync.WaitGroup // the post_start hooks that may outlast the action
 }
 
 // Result is what an action adds to the memory of its task.
 type Result struct {
-	Err      error
-	Images   map[string]runtime.Image
-	IsStale  bool  // a template has changed that needs a restart
-	DrainErr error // the task was stopped before its drain command succeeded
+	Err     error
+	Images  map[string]runtime.Image
+	IsStale bool // a template has changed that needs a restart
+	// NeedsTask is [state.Renewed.NeedsTask].
+	NeedsTask bool
+	DrainErr  error // the task was stopped before its drain command succeeded
 }
 
 // Perform carries out the action.
@@ -71,7 +80,11 @@ func (j *Job) Perform(ctx context.Context) Result {
 	case converge.Create:
 		return j.prepareData(ctx, j.Create(ctx))
 	case converge.Renew:
-		return j.renew(ctx)
+		return j.renew(ctx, j.Action.Name)
+	case converge.Prepare:
+		return j.prepareJoined(ctx)
+	case converge.Replace:
+		return j.replaceJoined(ctx)
 	case converge.Start:
 		out := j.rebindMounts(ctx)
 		if out.Err == nil {
@@ -81,9 +94,8 @@ func (j *Job) Perform(ctx context.Context) Result {
 	case converge.Kill, converge.Stop:
 		return Result{Err: j.stopContainers(ctx, j.Action.Containers)}
 	case converge.Remove:
-		j.drainProxies(ctx)
-		if !j.drainForSuccessor(ctx) && !j.drainBalanced(ctx) {
-			j.drainConnections(ctx)
+		if !j.servesDuringHooks() {
+			j.leaveTraffic(ctx)
 		}
 		undrained := j.runDrainCommand(ctx)
 		if ctx.Err() != nil { // the agent is exiting, and the task keeps working

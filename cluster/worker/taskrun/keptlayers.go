@@ -75,6 +75,14 @@ func (j *Job) claimLayer(ctx context.Context, spec *runtime.ContainerSpec) (stri
 			mine.Hooks = rec.Hooks
 		}
 	}
+	for name, rec := range readLayers(dir) {
+		if rec.ID == mine.ID && name != layer { // an update has replaced that container
+			rec.ID = ""
+			if err := j.writeLayerRecord(filepath.Join(dir, name), manifest.Canonical(rec)); err != nil {
+				return "", err
+			}
+		}
+	}
 	return layer, j.writeLayerRecord(filepath.Join(dir, layer), manifest.Canonical(mine))
 }
 
@@ -156,7 +164,9 @@ func (h *Host) writeLayerRecord(file string, record []byte) error {
 // canTakeOver reports whether the task may use a layer of its slot that has the right image and environment.
 func (j *Job) canTakeOver(ctx context.Context, layer string, rec *layerRecord) (bool, error) {
 	if rec.Task.ID == j.Task.ID {
-		return true, nil
+		was, now := rec.Spec.Only([]string{rec.Container}), j.Task.Spec.Only([]string{rec.Container})
+		isRenewed := rec.Task.Renewals[rec.Container].Gen != j.Task.Renewals[rec.Container].Gen
+		return !isRenewed || manifest.EffectOf(was, now) != manifest.Replace || manifest.KeepsContainers(was, now), nil
 	}
 	view := j.cfg.Log.View()
 	svc, _ := view.Services.Get(j.Task.Key())
@@ -179,7 +189,7 @@ func (j *Job) canTakeOver(ctx context.Context, layer string, rec *layerRecord) (
 	case isWanted:
 		return false, nil
 	}
-	if _, err := j.cfg.Runtime.Get(ctx, rec.ID); !errors.Is(err, runtime.ErrNotFound) {
+	if _, err := j.cfg.Runtime.Get(ctx, rec.ID); rec.ID != "" && !errors.Is(err, runtime.ErrNotFound) {
 		inUse := errors.Join(fmt.Errorf("its files are still used by container %s", rec.ID), err)
 		return false, &reasonError{id: catalog.TaskCreate, err: inUse} // no fault: that container is being removed
 	}
@@ -188,7 +198,7 @@ func (j *Job) canTakeOver(ctx context.Context, layer string, rec *layerRecord) (
 
 // isLayerNeeded reports whether a layer is in use, or may be taken over by a later task of its slot.
 func isLayerNeeded(view *state.View, rec *layerRecord, leaving string) bool {
-	if view.Tasks.Ref(rec.Task.ID) != nil && rec.Task.ID != leaving {
+	if view.Tasks.Ref(rec.Task.ID) != nil && rec.Task.ID != leaving && rec.ID != "" {
 		return true
 	}
 	svc := view.Services.Ref(rec.Task.Key())

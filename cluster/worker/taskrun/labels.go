@@ -24,6 +24,7 @@ const (
 	labelFailures  = "gitops/failures"
 	labelRenewals  = "gitops/renewals"
 	labelRequest   = "gitops/request"
+	labelGen       = "gitops/generation"
 	LabelSpec      = "gitops/spec"
 	labelSource    = "gitops/source"
 	labelRevision  = "gitops/revision"
@@ -42,6 +43,7 @@ func ToObserved(c runtime.Container) converge.Container {
 		Limits: c.Limits, Asked: c.Asked, Init: c.Labels[labelInit] != "",
 	}
 	out.Renewals, out.Request = n(labelRenewals), uint64(max(n(labelRequest), 0))
+	out.Gen = n(labelGen)
 	switch c.Phase {
 	case runtime.Created:
 		out.Phase = converge.Created

@@ -9,12 +9,15 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/keeper/tasklog"
 	"github.com/gitopsd/gitopsd/cluster/network/reach"
 	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/reconcile/service/converge"
+	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 	"github.com/gitopsd/gitopsd/sync/plain/ctxtime"
 )
@@ -23,6 +26,12 @@ import (
 func (j *Job) stopContainers(ctx context.Context, ids []string) error {
 	spec := &j.Task.Spec
 	var all []ContainerStop
+	var isServing atomic.Bool
+	var watching sync.WaitGroup
+	defer watching.Wait()
+	watched, endWatch := context.WithCancel(ctx)
+	defer endWatch()
+	var firstSignal sync.Once
 	for _, c := range slices.Backward(spec.StartOrder()) {
 		id := ContainerID(j.Task.ID, c.Name, spec.Name, j.Action.Attempt)
 		if !slices.Contains(ids, id) {
@@ -40,9 +49,15 @@ func (j *Job) stopContainers(ctx context.Context, ids []string) error {
 				j.delayStop(ctx, c, id)
 			},
 			Stop: func(grace time.Duration) error {
+				firstSignal.Do(func() {
+					if j.Keeps == state.TrafficAll {
+						j.leaveTraffic(ctx)
+					}
+					watching.Go(func() { j.serveWhileStopping(watched, grace, &isServing) })
+				})
 				if c.Name == spec.Main().Name {
 					defer wakeListeners(ctx, j.entranceAddrs())()
-					defer j.resetIdleProxies(ctx)()
+					defer j.resetIdleProxies(ctx, &isServing)()
 				}
 				return j.cfg.Runtime.Stop(ctx, id, signal, grace)
 			},
@@ -120,6 +135,7 @@ func (j *Job) remove(ctx context.Context) error {
 		j.DataKeeper.AfterStop(j.Task.ID)
 	}
 	if j.Task.Spec.NetworkMode != "host" {
+		j.handOverFlows()
 		if err := j.cfg.Network.Detach(ctx, j.Task.ID); err != nil {
 			return fmt.Errorf("detach networks: %w", err)
 		}

@@ -72,8 +72,8 @@ func willClientsWait(v *state.View, step plan.Step, svc *state.Service, next *ma
 	return step.Action == plan.ActReplace && listens && endpoints.MayWait(v, svc, next)
 }
 
-// endsWait reports whether a step replaces a task for which connections are waiting.
-func endsWait(v *state.View, step plan.Step) bool {
+// isWaitedFor reports whether a step replaces a task for which connections are waiting.
+func isWaitedFor(v *state.View, step plan.Step) bool {
 	key := state.ServiceKey(step.Stack, step.Service)
 	gap := &lookup.Service(v, key).Gap
 	return step.Action == plan.ActReplace && gap.Waits && gap.HasBegun(v, key)

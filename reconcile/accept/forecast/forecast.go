@@ -3,6 +3,7 @@
 package forecast
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -51,9 +52,10 @@ func ForUsers(v *state.View, in accept.Intake, now plan.Now, simulate Simulator)
 			}
 		}
 		if spec != nil && s.Service != "" && stopsEveryTask(v, s, spec, spec.Service(s.Service)) {
-			why := plan.Reasonf(ReasonDowntime, "%s/%s is down until its new tasks are ready", s.Stack, s.Service)
+			subject := cmp.Or(strings.Join(s.Joined, " and "), s.Service)
+			why := plan.Reasonf(ReasonDowntime, "%s/%s is down until its new tasks are ready", s.Stack, subject)
 			if svc := lookup.Service(v, state.ServiceKey(s.Stack, s.Service)); willClientsWait(v, s, svc, spec.Service(s.Service)) {
-				why.Message = fmt.Sprintf("new connections to %s/%s wait until its new task is ready", s.Stack, s.Service)
+				why.Message = fmt.Sprintf("new connections to %s/%s wait until its new task is ready", s.Stack, subject)
 				s.ClientsWait, s.LastDown = true, svc.Gap.Last
 			}
 			if clients := describeClients(v, s); clients != "" {
@@ -67,9 +69,9 @@ func ForUsers(v *state.View, in accept.Intake, now plan.Now, simulate Simulator)
 				why = plan.Reasonf(ReasonDowntime, "%s/%s goes down: it is scaled to 0", s.Stack, s.Service)
 			}
 			s.Warnings = append(s.Warnings, why)
-		} else if endsWait(v, s) {
+		} else if isWaitedFor(v, s) {
 			s.Warnings = append(s.Warnings, plan.Reasonf(ReasonDowntime,
-				"%s/%s is down until its new tasks are ready; connections stop waiting for its last update", s.Stack, s.Service))
+				"%s/%s is down until its new tasks are ready; connections keep waiting, for %s in all", s.Stack, s.Service, state.WaitLimit))
 		}
 		if spec != nil {
 			s.Warnings = append(s.Warnings, jointDowntime(revision, s, spec, p.Steps)...)

@@ -45,8 +45,8 @@ func (p *planner) startUndos() {
 func (p *planner) planUndo(op volumes.Operation, e state.Entry[state.Undo]) state.Change {
 	undo := e.Value
 	task, _ := p.v.Tasks.Get(undo.Task)
-	for _, c := range state.CopiesOf(p.v, op.Stack) {
-		if c.Task == undo.Task && c.Volume.Node == task.Value.Node && c.IsExclusive && c.IsUsable() && (!c.IsIndirect || undo.WithDatabases) {
+	for _, c := range state.CopiesOfTask(p.v, op.Stack, undo.Task) {
+		if c.Volume.Node == task.Value.Node && c.IsExclusive && c.IsUsable() && (!c.IsIndirect || undo.WithDatabases) {
 			op.Parts = append(op.Parts, checkpoint.CopyPart(p.v, &c))
 		}
 	}

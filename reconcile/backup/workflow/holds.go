@@ -77,6 +77,11 @@ func holdsOf(v *state.View, op *volumes.Operation) map[string]state.Hold {
 		add(op.Stack, state.HoldTarget{Service: service})
 	}
 	own := holds[op.Stack]
+	if undo, _ := state.Undos.Get(v, op.Undoes); op.Undoes != "" {
+		if t, _ := v.Tasks.Get(undo.Value.Task); len(t.Value.Renewing) > 0 {
+			own.Renewed = t.Value.ID
+		}
+	}
 	own.SkipHooks = op.Rollback != nil
 	if op.Phase != volumes.Loading {
 		own.Volumes = locked

@@ -87,7 +87,7 @@ func findBumps(v *state.View, b *manifest.Bundle, steps []plan.Step) (all []*bum
 		isListed := func(o *bump) bool { return o.stack == step.Stack && o.spec.Name == step.Service }
 		if spec := bumpedSpec(v, b, step); spec != nil && !slices.ContainsFunc(all, isListed) {
 			at := slices.IndexFunc(b.Stacks, func(s manifest.Stack) bool { return s.Name == step.Stack })
-			targets := slices.DeleteFunc(checkpoint.TargetsOf(v, step.Stack, spec), isOfSystem)
+			targets := slices.DeleteFunc(checkpoint.TargetsOfPart(v, step.Stack, spec, step.Joined), isOfSystem)
 			all = append(all, &bump{step.Stack, &b.Stacks[at], spec, targets})
 		}
 	}

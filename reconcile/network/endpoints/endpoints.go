@@ -49,6 +49,8 @@ type Task struct {
 	failsCheck bool // it runs, has no readiness check, and its health check has failed
 	isClosed   bool // it listens on none of its published ports
 
+	sockets        *state.Sockets
+	keeps          state.Traffic // although it was told to stop
 	listensNowhere bool
 	isCandidate    bool // it should run, and its node is not lost
 }
@@ -124,8 +126,9 @@ func Find(v *state.View, o Observer, key string) Service {
 			if len(spec.Ports) == 0 && len(s.Manifest.Ports) > 0 { // it answers only until a task of the new spec does
 				task.isClosed = true
 			}
-			task.listensNowhere = report.Sockets != nil && len(report.Sockets.Open) == 0
+			task.setSockets(&report)
 		}
+		task.keeps = o.KeptBy(v, t)
 		if s.IsIsolated {
 			task.Manifest = isolate(spec)
 		}
@@ -137,7 +140,7 @@ func Find(v *state.View, o Observer, key string) Service {
 	s.markAwaited(v)
 	hasListener := slices.ContainsFunc(s.Tasks, func(t Task) bool { return t.fitness == ready && !t.listensNowhere })
 	for i, t := range s.Tasks {
-		if t.fitness == ready && t.listensNowhere && t.Done.IsZero() && hasListener {
+		if t.fitness == ready && t.listensNowhere && t.Done.IsZero() && hasListener && len(t.AwaitedPorts) == 0 {
 			s.Tasks[i].fitness = starting
 		}
 	}

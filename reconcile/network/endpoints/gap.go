@@ -43,16 +43,17 @@ func (s Service) markAwaited(v *state.View) {
 	if !s.Gap.Waits || !s.Gap.HasBegun(v, s.Key) {
 		return
 	}
-	for i, t := range s.Tasks {
-		if t.Gen == s.Gap.Gen && t.Desired != state.DesiredStop {
-			s.Tasks[i].IsAwaited = true
-			s.Tasks[i].fitness = max(t.fitness, starting)
+	for _, gen := range []int{s.Gap.Gen, s.Gap.Next} {
+		if at := slices.IndexFunc(s.Tasks, func(t Task) bool { return t.Gen == gen && t.Desired != state.DesiredStop }); at >= 0 {
+			s.Tasks[at].IsAwaited = true
+			s.Tasks[at].fitness = max(s.Tasks[at].fitness, starting)
+			return
 		}
 	}
 }
 
-// ReadyOrAwaited returns the ready tasks, or else the one for which clients wait.
-func ReadyOrAwaited(tasks []Task) []Task { return orAwaited(Ready(tasks), tasks) }
+// ReadyOrAwaited returns the [Serving] tasks, or else the one for which clients wait.
+func ReadyOrAwaited(tasks []Task) []Task { return orAwaited(Serving(tasks), tasks) }
 
 func orAwaited(serving, all []Task) []Task {
 	if len(serving) > 0 {

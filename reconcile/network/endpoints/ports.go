@@ -92,20 +92,23 @@ func Publish(v *state.View, services []Service, node string) []Publication {
 			tasks[i].failsCheck = tasks[i].failsCheck || s.servesUnchecked(v, tasks[i])
 		}
 		here := Filter(tasks, isHere)
-		local := answering(here)
-		if len(here) > 0 && len(nodeLocal) > 0 {
-			out = append(out, s.publication(v, nodeLocal, local, here))
+		for _, g := range s.groupPorts(here, nodeLocal) {
+			if len(here) > 0 {
+				out = append(out, s.publication(v, g.ports, s.answering(here, g), here))
+			}
 		}
-		if len(tasks) == 0 || len(mesh) == 0 {
+		if len(tasks) == 0 {
 			continue
 		}
-		pub := s.publication(v, mesh, local, here)
-		if best := answering(tasks); len(best) > 0 && !slices.ContainsFunc(best, isHere) {
-			pub = s.publication(v, mesh, best, here)
-			pub.priority = remoteServing
+		for _, g := range s.groupPorts(tasks, mesh) {
+			pub := s.publication(v, g.ports, s.answering(here, g), here)
+			if best := s.answering(tasks, g); len(best) > 0 && !slices.ContainsFunc(best, isHere) {
+				pub = s.publication(v, g.ports, best, here)
+				pub.priority = remoteServing
+			}
+			pub.Mesh = true
+			out = append(out, pub)
 		}
-		pub.Mesh = true
-		out = append(out, pub)
 	}
 	return dropDuplicatePorts(out)
 }
@@ -141,18 +144,20 @@ func (s Service) publication(v *state.View, ports []manifest.Port, serving, here
 	return pub
 }
 
-// answering returns the tasks behind a published port: the ready ones that listen, or else all ready ones. If there
-// are none, it returns those that fail their health check, as Docker does, because the check itself may be wrong.
-// The last resort is the task for which clients wait.
-func answering(tasks []Task) []Task {
-	all := Ready(tasks)
-	if listening := Filter(all, func(t Task) bool { return !t.isClosed }); len(listening) > 0 {
-		return listening
+// answering returns the tasks behind some published ports: the ready ones that listen, or else all ready ones. If there
+// are none, it returns those that still serve while they stop, or that fail their health check, as Docker does, because
+// the check itself may be wrong. The last resorts are a task that is still starting, and the one for which clients wait.
+func (s Service) answering(tasks []Task, g portGroup) []Task {
+	if keeping := Keeping(tasks, g.protocol); len(keeping) > 0 {
+		return keeping
 	}
-	if len(all) > 0 {
-		return all
+	if all := Ready(tasks); len(all) > 0 {
+		return Listening(prefer(all, func(t Task) bool { return !t.isClosed }), g.socketOf)
 	}
-	return orAwaited(Filter(tasks, func(t Task) bool { return t.failsCheck && !t.avoided }), tasks)
+	if failing := Filter(tasks, func(t Task) bool { return t.failsCheck && !t.avoided }); len(failing) > 0 {
+		return failing
+	}
+	return orAwaited(Filter(tasks, func(t Task) bool { return s.IsOpenEarly(t, g.socketOf(t)) }), tasks)
 }
 
 // servesUnchecked reports whether a task gets its published ports without waiting for the health check of its image.

@@ -38,6 +38,8 @@ type Target struct {
 	Writers []string
 	// IsShared is set if another service can write to it.
 	IsShared bool
+	// HasJoinedWriter is set if one of them is in the updated task, and keeps running.
+	HasJoinedWriter bool
 
 	Sharers []string // the keys of those services
 }
@@ -52,7 +54,7 @@ func RequestFor(v *state.View, t state.Task, digests map[string]string) (volumes
 	if !isUpdate || !HasCheckpoints(v, stack, spec) || converge.IsOneOff(&t) {
 		return request, false
 	}
-	for _, target := range TargetsOf(v, t.Stack, spec) {
+	for _, target := range TargetsOfPart(v, t.Stack, spec, t.Renewing) {
 		request.IsInterim = request.IsInterim || migration.IsUnproven(v, stack, state.Keys(lastImages(v, t.Stack, target.Writers)))
 	}
 	if spec.Job() { // whatever its own image, it may migrate for another service
@@ -62,6 +64,9 @@ func RequestFor(v *state.View, t state.Task, digests map[string]string) (volumes
 	}
 
 	previous := predecessorOf(v, t)
+	if len(t.Renewing) > 0 { // its report still has the digests of the old containers
+		previous = &state.Task{ID: t.ID, Spec: t.Renewals[t.Renewing[0]].From}
+	}
 	if previous == nil { // it was stopped; after a failure or a rollback, the data may not be the stable version's
 		request.Previous = coverage.ImagesOf(stable)
 		isKnown := request.Previous != "" && !svc.Value.Migrated && !stack.IsRollback()
@@ -139,7 +144,7 @@ func Targets(v *state.View, request volumes.CheckpointRequest) (targets []Target
 	spec := v.ServiceSpec(t.Spec)
 	isInterim := request.IsInterim || migration.IsOlderImage(v, t.Stack, spec, request.Previous)
 	isUpdatedDatabase := func(key string) bool { return IsSharedDatabase(v, key) && isBeingUpdated(v, key) }
-	for _, target := range TargetsOf(v, t.Stack, spec) {
+	for _, target := range TargetsOfPart(v, t.Stack, spec, t.Renewing) {
 		isOwn := target.Volume.Node == t.Node && volumes.MountsVolume(t, spec, target.Volume)
 		takesItsOwn := target.Skipped == skippedShared && slices.ContainsFunc(target.Writers, isUpdatedDatabase)
 		if !isOwn && !target.IsIndirect || takesItsOwn && target.IsIndirect {
@@ -237,6 +242,30 @@ func TargetsOf(v *state.View, name string, spec *manifest.Service) (targets []Ta
 					target.Skipped = skippedShared
 				}
 				targets = append(targets, target)
+			}
+		}
+	}
+	return targets
+}
+
+// TargetsOfPart is [TargetsOf] for an update that replaces only some containers. What the others write too is shared.
+func TargetsOfPart(v *state.View, name string, spec *manifest.Service, containers []string) []Target {
+	targets := TargetsOf(v, name, spec.Only(containers))
+	stack, rel := coverage.Applied(v, name)
+	for i := 0; len(containers) > 0 && i < len(spec.Containers); i++ {
+		neighbor := spec.Containers[i].Name
+		if slices.Contains(containers, neighbor) {
+			continue
+		}
+		targets = slices.DeleteFunc(targets, func(t Target) bool {
+			return t.Volume.Kind == manifest.MountAnonymous && strings.HasPrefix(t.Volume.Name, data.SlotVolumes(name, neighbor, t.Volume.Slot))
+		})
+		m := coverage.Member{Stack: stack, Release: rel, Spec: spec.Only([]string{neighbor})}
+		for k := range targets {
+			t := &targets[k]
+			if t.Volume.Kind != manifest.MountAnonymous && m.MayWrite(v, t.Volume, t.Part.HostPaths[t.Volume.Name]) {
+				t.IsShared, t.HasJoinedWriter = true, true
+				t.Sharers = append(t.Sharers, state.ServiceKey(name, neighbor))
 			}
 		}
 	}

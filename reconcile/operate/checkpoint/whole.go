@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/data"
+	"github.com/gitopsd/gitopsd/reconcile/service/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/reconcile/volumes/coverage"
@@ -125,13 +126,30 @@ func findLacks(v *state.View, op *volumes.Operation, target state.Outcome) []str
 			continue
 		}
 		updated = append(updated, spec)
-		for _, t := range TargetsOf(v, op.Stack, spec) {
+		for _, t := range TargetsOfPart(v, op.Stack, spec, joinedWithOtherImages(spec, op.Images[name])) {
 			if !isRestored(t.Volume) {
 				parts = append(parts, unrestoredPart(t, records))
 			}
 		}
 	}
 	return migration.Lacks(v, op.Stack, updated, parts)
+}
+
+// joinedWithOtherImages returns the containers of a spec that differ from some images, unless the main one is among them.
+func joinedWithOtherImages(spec *manifest.Service, images string) (names []string) {
+	current := strings.Fields(images)
+	if spec.IsPod() || len(current) != len(spec.Containers) || current[0] != spec.Main().Reference() {
+		return nil
+	}
+	for i, image := range current {
+		if c := &spec.Containers[i]; c.Reference() != image {
+			if !converge.RestartsAlone(spec, c.Name) {
+				return nil
+			}
+			names = append(names, c.Name)
+		}
+	}
+	return names
 }
 
 // unrestoredPart says why a rollback leaves a volume as it is.

@@ -20,6 +20,10 @@ func UnstoppedTasks(v *state.View, stack string, hold state.Hold) []state.Task {
 	var tasks []state.Task
 	for id, e := range v.Tasks.Below(stack + "/") {
 		r, _ := v.Reports.Get(id)
+		isRunning := func(name string) bool { return !r.Value.Renewed[name].IsStopped }
+		if hold.Renewed == id && e.Value.StopsRenewing && !slices.ContainsFunc(e.Value.Renewing, isRunning) {
+			continue
+		}
 		if hold.Stops(e.Value) && r.Value.Phase != state.PhaseGone && !rollout.IsFinishedRun(v, e.Value, r.Value) {
 			tasks = append(tasks, e.Value)
 		}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/service/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/service/transition"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -78,6 +79,9 @@ func TasksOf(v *state.View, key string) []rollout.Task {
 		if n := v.Nodes.Ref(e.Value.Node); n != nil && n.Value.Gone == nil {
 			r, _ := v.Reports.Get(e.Value.ID)
 			out = append(out, rollout.Task{Task: e.Value, Version: e.Version, Report: r.Value, Since: r.At})
+			if len(e.Value.Renewing) > 0 {
+				out[len(out)-1].ShowRenewal(lookup.Service(v, key))
+			}
 		}
 	}
 	return out

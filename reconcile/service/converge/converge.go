@@ -79,6 +79,7 @@ type Container struct {
 	// Renewals counts the consecutive times that a joined service was recreated alone within the attempt.
 	Renewals int
 	Request  uint64 // [JoinedRequest.Restart] when it was created
+	Gen      int    // [state.Renewal.Gen] when it was created
 }
 
 // Ends reports whether the container's exit ends its attempt. An exit of the main container always
@@ -145,6 +146,10 @@ type Memory struct {
 	Interrupted int // attempt that root has stopped or restarted on the node
 
 	Renewed map[string]Renewal // by container; see NoteRenewal
+	// Prepared is the spec for which the pending containers of [state.Task.Renewals] are ready to be replaced, unless
+	// NeedsTask is set.
+	Prepared  string
+	NeedsTask bool
 
 	BesideWhy map[string]string // like Why, for each container in Beside
 	// NeverPassed marks the checks that have used up their retries without ever passing: "" for that of Why, and the
@@ -174,9 +179,13 @@ const (
 	Stop   Verb = "stop"   // stop the remaining containers of an ended attempt
 	Remove Verb = "remove" // drain, stop and remove the task
 	Renew  Verb = "renew"  // stop, recreate and start the container of one joined service
-	Limit  Verb = "limit"  // apply the spec's resource limits
-	Resume Verb = "resume" // resume containers that were paused manually
-	Reap   Verb = "reap"   // remove what is left of a task that is not assigned here
+	// Prepare pulls the images of some joined services, and begins their checkpoint. Replace then stops them all, and
+	// starts their new containers.
+	Prepare Verb = "prepare"
+	Replace Verb = "replace"
+	Limit   Verb = "limit"  // apply the spec's resource limits
+	Resume  Verb = "resume" // resume containers that were paused manually
+	Reap    Verb = "reap"   // remove what is left of a task that is not assigned here
 )
 
 // Action is one operation that the worker performs on a task.
@@ -188,6 +197,7 @@ type Action struct {
 	Failures   int
 	Containers []string // ids: Kill, Stop, Remove, Limit, Resume, Reap and what Create and Renew remove first
 	Name       string   // Renew: the container
+	Names      []string // Prepare and Replace: the containers
 	Renewals   int      // Renew: see [Container.Renewals]
 	Renewal    Renewal  // Renew: for [Memory.NoteRenewal]
 	// SkipsPreStart leaves the steps of pre_start out of the attempt.
@@ -230,6 +240,7 @@ func Next(in Input) Output {
 		p := taskPlanner{in: &in, out: &out, a: a, mem: in.Memory[a.ID], all: byTask[a.ID]}
 		rep := p.plan()
 		rep.Outage = p.trackOutage(&rep)
+		p.reportRenewals(&rep)
 		if p.isFinalReport(rep.Attempt) && rep.Phase == a.Last.Phase && !rep.Released {
 			rep = a.Last // a rewrite, even in other words, would change the time at which the task is shown to have ended
 		}

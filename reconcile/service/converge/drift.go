@@ -41,7 +41,7 @@ func (p *taskPlanner) findDrift() (out []state.Drift, specChanged bool) {
 	}
 	for _, c := range p.cur {
 		at := slices.IndexFunc(p.a.Spec.Containers, func(s manifest.Container) bool { return s.Name == c.Name })
-		if at < 0 {
+		if at < 0 || p.awaitsRenewal(c.Name) {
 			continue
 		}
 		want, have, before := p.a.Spec.Containers[at].Resources, c.Limits, len(out)
@@ -69,7 +69,8 @@ func (p *taskPlanner) findDrift() (out []state.Drift, specChanged bool) {
 		specChanged = specChanged || changed
 	}
 	for _, c := range p.cur {
-		if want := p.images()[c.Name]; want != "" && c.Digest != "" && want != c.Digest {
+		_, isRenewed := p.a.Renewals[c.Name] // its digest may be newer than the last report
+		if want := p.images()[c.Name]; !isRenewed && want != "" && c.Digest != "" && want != c.Digest {
 			add(DriftImage, c.Name+".image", want, c.Digest)
 		}
 	}

@@ -122,6 +122,7 @@ func (p *taskPlanner) planJoined(rep *state.Report) {
 	var failures, stopped, stops []string
 	next := "" // of the first failure that has one
 	podCause := state.CauseJoined
+	p.planRenewals(rep)
 	for _, own := range p.a.Spec.Containers {
 		c := cmp.Or(p.findApart(own.Name), p.container(own.Name))
 		if c == nil || !RestartsAlone(&p.a.Spec, own.Name) {
@@ -133,6 +134,7 @@ func (p *taskPlanner) planJoined(rep *state.Report) {
 		case request.Stopped:
 			stopped = append(stopped, own.Name)
 			stops = append(stops, sentence.Stopped(own.Name, cmp.Or(request.Why, "stopped")))
+		case p.awaitsRenewal(own.Name):
 		case c.ID == "" || c.Phase == Created || c.Request != request.Restart:
 			if t := p.mem.Trouble; t != nil {
 				failures = append(failures, own.Name+" cannot start: "+t.Reason.Message)

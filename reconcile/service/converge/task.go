@@ -60,7 +60,7 @@ const settlePoll = 200 * time.Millisecond
 
 // emit adds an action for the task. Nothing is created or started on a stale replica.
 func (p *taskPlanner) emit(v Verb, a Action) {
-	if !p.in.Settled && (v == Attach || v == Create || v == Start || v == Renew) { // the task may run elsewhere by now
+	if !p.in.Settled && (v == Attach || v == Create || v == Start || v == Renew || v == Replace) { // the task may run elsewhere by now
 		p.out.wake(p.in.Now.Add(settlePoll))
 		return
 	}

@@ -198,5 +198,8 @@ func (m *machine) checkTask(t *Task) (state.Reason, bool) {
 
 // blame returns a reason that is due to the task. Its message is the task's ID followed by rest.
 func (t *Task) blame(id, rest string) state.Reason {
-	return state.Reason{ID: id, Message: t.ID + rest, Cause: converge.Blame(t.ID, t.Report)}
+	subject, container := t.subject()
+	why := state.Reason{ID: id, Message: subject + rest, Cause: converge.Blame(t.ID, t.Report)}
+	why.Cause.Container = container
+	return why
 }

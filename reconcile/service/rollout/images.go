@@ -36,7 +36,9 @@ func (m *machine) awaitsImage(t *Task) bool {
 
 // mayAwaitImages reports whether waiting does no harm: the service is up, or a rollback could not bring it up.
 func mayAwaitImages(in *Input) bool {
-	return !in.CanRollBack || slices.ContainsFunc(in.Slots, func(s Slot) bool { return anyServing(s.Tasks) })
+	keepsRunning := func(t *Task) bool { return t.IsRenewalPending(&t.Report) }
+	isUp := func(s Slot) bool { return anyServing(s.Tasks) || findTask(s.Tasks, keepsRunning) != nil }
+	return !in.CanRollBack || slices.ContainsFunc(in.Slots, isUp)
 }
 
 // awaitsRegistry reports whether a new task of the slot cannot get its image now.

@@ -445,7 +445,10 @@ func (m *machine) startReplacement(slot Slot) {
 		m.stop(slot, old, plan.Reasonf(catalog.TaskSuperseded, "superseded by a new run for %s", m.in.Service.Revision))
 		return
 	}
-	m.stop(slot, m.neverReady(old), state.Reason{ID: catalog.TaskSuperseded, Message: "never became ready"})
+	holdsClients := func(t *Task) bool {
+		return !m.policy.StartFirst && m.in.Service.Gap.Waits && t.Gen == m.in.Service.Gap.Gen
+	}
+	m.stop(slot, slices.DeleteFunc(m.neverReady(old), holdsClients), state.Reason{ID: catalog.TaskSuperseded, Message: "never became ready"})
 	m.stop(slot, redundantTasks(old, m.in.Service.Aside), state.Reason{
 		ID:      catalog.TaskSuperseded,
 		Message: "another task of the slot serves until it is replaced",

@@ -54,6 +54,8 @@ type Task struct {
 	IsUnheard bool
 	// HasOldValues marks a task of the stable version that a [Rotation] is to replace for new secrets.
 	HasOldValues bool
+	// FirstDone is the stored Done, if [Task.ShowRenewal] has cleared that.
+	FirstDone time.Time
 }
 
 // Slot is one replica of the service with its tasks, oldest first. It has several during a

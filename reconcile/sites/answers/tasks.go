@@ -17,6 +17,10 @@ import (
 // RequireServing corrects the report of a task of a rollout if clients could not use it. It returns when to check again,
 // or the zero time.
 func RequireServing(t *rollout.Task, svc *state.Service, target *manifest.Service, now time.Time, isDryRun bool) time.Time {
+	if port := FindAwaitedPort(&t.Task, &t.Report, svc); port != "" && t.Report.Ready() && !isDryRun {
+		t.Report.Health = state.HealthStarting
+		t.Report.Reason = plan.Reasonf(catalog.TaskStarting, "does not listen on %s yet", port)
+	}
 	if svc.Step == state.StepDone {
 		return time.Time{}
 	}
@@ -31,10 +35,24 @@ func RequireServing(t *rollout.Task, svc *state.Service, target *manifest.Servic
 	return c.wake
 }
 
+// FindAwaitedPort returns a port that a task must open to finish its move, or "".
+func FindAwaitedPort(t *state.Task, r *state.Report, svc *state.Service) string {
+	isUnobserved := r.Running() && r.Sockets == nil
+	if !t.Done.IsZero() || t.Desired == state.DesiredStop || svc.Step != state.StepDone || isUnobserved {
+		return ""
+	}
+	for _, port := range t.AwaitedPorts {
+		if r.Sockets == nil || !slices.Contains(r.Sockets.Open, port) {
+			return port
+		}
+	}
+	return ""
+}
+
 // Listens reports whether a task has opened the ports and routes that worked before it. Outside a rollout, any open
 // port will do, and [CheckPorts] looks at the others.
 func Listens(t *state.Task, r *state.Report, svc *state.Service, spec *manifest.Service) bool {
-	if slices.Contains(svc.Withheld, t.Gen) {
+	if slices.Contains(svc.Withheld, t.Gen) || FindAwaitedPort(t, r, svc) != "" {
 		return false
 	}
 	if t.Spec != svc.Target {
@@ -65,6 +83,7 @@ func requireListener(t *rollout.Task, svc *state.Service, target *manifest.Servi
 	wait := deployment.NormalStart
 	switch sockets := t.Report.Sockets; {
 	case sockets == nil:
+	case len(t.Renewing) > 0 && lacksOwnPort(sockets.Open, svc.Baseline.Open):
 	case len(sockets.Open) > 0:
 		return
 	case len(sockets.Loopback) > 0:
@@ -75,6 +94,12 @@ func requireListener(t *rollout.Task, svc *state.Service, target *manifest.Servi
 		t.Report.Health = state.HealthStarting
 		t.Report.Reason = plan.Reasonf(catalog.TaskStarting, "does not listen on a port yet")
 	}
+}
+
+// lacksOwnPort reports whether only the ports of its neighbors are open since a joined service was replaced.
+func lacksOwnPort(open, before []string) bool {
+	isNew := func(port string) bool { return !slices.Contains(before, port) }
+	return len(open) < len(before) && !slices.ContainsFunc(open, isNew)
 }
 
 // requireEntrances makes a task of an unfinished rollout count as not ready while an entrance that worked before is

@@ -26,6 +26,9 @@ import (
 // hasStarted reports whether a container of the task has ever run.
 func hasStarted(t *rollout.Task) bool {
 	r := &t.Report
+	if t.IsRenewalPending(r) {
+		return false
+	}
 	exited := r.Ended.ID != "" || r.Reason.ID == catalog.TaskExited || r.Phase == state.PhaseComplete
 	return exited || r.Running() || !t.Done.IsZero() || (r.Phase == state.PhaseWaiting && converge.HasBegun(*r))
 }
@@ -150,6 +153,7 @@ func dataAtRisk(v *state.View, t state.Task, stable string) string {
 	if spec == nil || t.Spec == stable || data.IsPlainProxy(spec) {
 		return ""
 	}
+	spec = t.UpdatedPart(spec)
 	old := v.ServiceSpec(stable)
 	hasNewCommand := func(c manifest.Container) bool {
 		was := old.Container(c.Name)

@@ -62,11 +62,11 @@ func IsUndoing(v *state.View, key string, svc *state.Service) bool {
 // IsWatched reports whether a task's own checkpoints are all that its old version needs, unless its node objects. They
 // are not if an earlier task of the deployment, such as a job, may have migrated its database or its files.
 func IsWatched(v *state.View, t *state.Task) bool {
-	copies := state.CopiesOf(v, t.Stack)
+	copies := state.CopiesOfTask(v, t.Stack, t.ID)
 	own := slices.IndexFunc(copies, func(c state.Copy) bool {
-		return c.Task == t.ID && c.Volume.Node == t.Node && c.IsExclusive && (c.IsUsable() || c.IsGap())
+		return c.Volume.Node == t.Node && c.IsExclusive && (c.IsUsable() || c.IsGap())
 	})
-	return own >= 0 && !slices.ContainsFunc(copies, func(c state.Copy) bool {
+	return own >= 0 && !slices.ContainsFunc(state.CopiesOf(v, t.Stack), func(c state.Copy) bool {
 		return c.ID == copies[own].ID && c.Task != t.ID && c.Images[t.Service] != ""
 	})
 }
@@ -140,15 +140,15 @@ func currentCheckpoint(v *state.View, stack string) []state.Copy {
 
 // IsCodeOnly reports whether an undo has found nothing to restore.
 func IsCodeOnly(v *state.View, stack string, undo state.Undo) bool {
-	isOwn := func(c state.Copy) bool { return c.Task == undo.Task && !c.IsIndirect && c.Skipped == "" }
-	return !undo.WithDatabases && !slices.ContainsFunc(state.CopiesOf(v, stack), isOwn)
+	isOwn := func(c state.Copy) bool { return !c.IsIndirect && c.Skipped == "" }
+	return !undo.WithDatabases && !slices.ContainsFunc(state.CopiesOfTask(v, stack, undo.Task), isOwn)
 }
 
 // DescribeSetAside returns the end of the message about an undo: the files of host paths that it has set aside, some of
 // which may be those of a writer that the node could not see, and what it has not restored.
 func DescribeSetAside(v *state.View, stack string, undo state.Undo) string {
-	copies := state.CopiesOf(v, stack)
-	at := slices.IndexFunc(copies, func(c state.Copy) bool { return c.Task == undo.Task && !c.IsIndirect })
+	copies := state.CopiesOfTask(v, stack, undo.Task)
+	at := slices.IndexFunc(copies, func(c state.Copy) bool { return !c.IsIndirect })
 	if at < 0 {
 		return ""
 	}

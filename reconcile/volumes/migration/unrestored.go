@@ -57,15 +57,16 @@ func isWritten(stack *manifest.Stack, m manifest.Mount) bool {
 func describeCoverage(v *state.View, stack, service string, undo state.Undo) string {
 	var restored []state.Volume
 	var names []string
-	for _, c := range state.CopiesOf(v, stack) {
-		if c.Task == undo.Task && c.Skipped == "" && (!c.IsIndirect || undo.WithDatabases) {
+	for _, c := range state.CopiesOfTask(v, stack, undo.Task) {
+		if c.Skipped == "" && (!c.IsIndirect || undo.WithDatabases) {
 			restored = append(restored, c.Volume)
 			names = append(names, c.Volume.Name)
 		}
 	}
 	failed := lookup.Service(v, state.ServiceKey(stack, service)).Target
 	declarations := &v.ReleaseOf(lookup.Stack(v, stack), service, failed).Stack
-	left := DescribeUnrestored(declarations, []*manifest.Service{v.ServiceSpec(failed)}, restored)
+	task, _ := v.Tasks.Get(undo.Task)
+	left := DescribeUnrestored(declarations, []*manifest.Service{task.Value.UpdatedPart(v.ServiceSpec(failed))}, restored)
 	if left == "" {
 		return ""
 	}
