@@ -55,6 +55,9 @@ func (m *taskMemory) recordRenewal(j *taskrun.Job, out taskrun.Result, isCancele
 	for name := range out.Images {
 		m.imageGens[name] = j.Task.Renewals[name].Gen
 	}
+	if m.troubledSpec = ""; out.Err != nil && len(j.Action.Names) > 0 {
+		m.troubledSpec = j.Task.Task.Spec
+	}
 	switch j.Action.Verb {
 	case converge.Prepare:
 		if out.Err != nil || isCanceled {
@@ -71,6 +74,15 @@ func (m *taskMemory) recordRenewal(j *taskrun.Job, out taskrun.Result, isCancele
 	case converge.Replace:
 		m.Prepared, m.renewal.until = "", time.Now().Add(state.WaitLimit)
 		m.Renewed = nil
+	}
+}
+
+// forgetRenewalTrouble drops the failures of updates that have been withdrawn.
+func (w *Worker) forgetRenewalTrouble(assigned []converge.Assignment) {
+	for i := range assigned {
+		if m := w.memoryOf(assigned[i].ID); m.troubledSpec != "" && m.troubledSpec != assigned[i].Task.Spec {
+			m.Trouble, m.troubledSpec = nil, ""
+		}
 	}
 }
 

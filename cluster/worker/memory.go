@@ -28,6 +28,8 @@ type taskMemory struct {
 	renewal   renewalWait
 	imageGens map[string]int // the [state.Renewal.Gen] of each of the images
 	ended     int            // newest attempt whose exit is in Ends
+	// troubledSpec is the spec for which a joined service could not be replaced, if that is the trouble.
+	troubledSpec string
 	// joinedOOM is when a joined service last ran out of memory.
 	joinedOOM time.Time
 	// hookWarning is the failure of a post_start hook that did not end the attempt.

@@ -252,6 +252,7 @@ func (w *Worker) step(ctx context.Context, group *sync.WaitGroup, view *state.Vi
 	}
 	w.markNodeLookups(byID)
 	w.recordExits(byID)
+	w.forgetRenewalTrouble(assigned)
 	w.adoptImages(ctx, byID)
 	w.gateOnData(view, assigned)
 	w.writeStopPlans(view, byID)

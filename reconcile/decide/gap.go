@@ -67,7 +67,7 @@ func (s *serviceDraft) followGap(g *state.Gap) {
 	successor, next := s.taskOfGen(g.Gen), s.taskOfGen(g.Next)
 	if successor.Desired == state.DesiredStop && next.Desired != state.DesiredStop {
 		successor, next = next, s.taskOfGen(0)
-		g.Gen, g.Next = g.Next, 0
+		g.Gen, g.Next, g.WasPassedOn = g.Next, 0, !g.Began.IsZero()
 	}
 	if !g.HasBegun(s.v, s.key) {
 		if successor.Desired != state.DesiredReady { // it was withdrawn, or runs beside another task
@@ -89,8 +89,9 @@ func (s *serviceDraft) followGap(g *state.Gap) {
 	case next.Desired != state.DesiredStop && s.isOutdatedServer(g, successor):
 		g.IsOver = true
 	case s.servesAllPorts(g, successor, endpoints.OpenTCPPorts(report)):
-		g.IsOver = true
-		g.Last = manifest.Duration(max(now.Sub(g.Began).Round(100*time.Millisecond), 100*time.Millisecond))
+		if g.IsOver = true; !g.WasPassedOn {
+			g.Last = manifest.Duration(max(now.Sub(g.Began).Round(100*time.Millisecond), 100*time.Millisecond))
+		}
 	}
 	if g.Waits && (g.IsOver || s.hasReached(g.Began.Add(state.WaitLimit))) {
 		g.Waits = false

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/fixtures/kit/world"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/network/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -58,6 +59,43 @@ func TestClientsWaitUntilTheSuccessorServesOrTheLimit(t *testing.T) {
 	}
 }
 
+func TestClientsKeepWaitingThroughASecondCommit(t *testing.T) {
+	w, run := world.ThreeNodes(t)
+	for i, unready := range []string{"", "shop/web.1.2", "shop/web.1.3"} {
+		w.Sockets = map[string]string{"shop/web.1.2": "on"}
+		w.Unready = unready
+		run(fmt.Sprint("commit c", i), fmt.Sprint("shop\n  web on-80:", i, " port=8080:80"))
+		w.SettleFor(8*time.Second, false)
+		if got := awaitedTask(w, "shop/web"); got != unready {
+			t.Errorf("after commit %d, clients wait for %q", i, got)
+		}
+	}
+	w.SettleFor(time.Minute, false)
+	if g := gapOf(w, "shop/web"); g.Released.Sub(g.Began) != state.WaitLimit {
+		t.Errorf("the second commit has changed the limit: %+v", g)
+	}
+}
+
+func TestDrainWaitsForThePortsOfEachReplacement(t *testing.T) {
+	w, run := world.ThreeNodes(t)
+	run("available n2 pause", "")
+	run("available n3 pause", "")
+	run("commit c1", "shop\n  web on-80-81:1 replicas=2")
+	w.SettleFor(time.Minute, false)
+	run("available n2 active", "")
+	w.Sockets = map[string]string{"shop/web.1.3": "on-80"}
+	run("available n1 drain", "")
+	w.SettleFor(time.Hour, false)
+	if why := w.View().Services.Ref("shop/web").Value.Reason; why.ID != catalog.TaskMoveStalled || !w.View().Tasks.Has("shop/web.2.2") {
+		t.Errorf("the second replica must stay: %+v", why)
+	}
+	w.Sockets = nil
+	w.SettleFor(time.Minute, false)
+	if why := w.View().Services.Ref("shop/web").Value.Reason; why.ID != "" || w.View().Tasks.Has("shop/web.2.2") {
+		t.Errorf("the drain must continue: %+v", why)
+	}
+}
+
 func TestClientsWaitOnlyWhereTheyWouldBeRefused(t *testing.T) {
 	for name, service := range map[string]string{
 		"another task is ready": "on-80:%s replicas=2",
@@ -81,7 +119,7 @@ func TestFailedSuccessorLeavesTheLastGap(t *testing.T) {
 		run(fmt.Sprint("commit c", i), "shop\n  web "+image)
 		w.SettleFor(10*time.Minute, false)
 	}
-	if g := gapOf(w, "shop/web"); g.Gen != 3 || g.Waits || !g.IsOver || g.Last == 0 || g.Last.Std() > time.Second {
+	if g := gapOf(w, "shop/web"); g.Gen != 4 || !g.WasPassedOn || g.Waits || !g.IsOver || g.Last == 0 || g.Last.Std() > time.Second {
 		t.Errorf("got %+v", g)
 	}
 }

@@ -98,36 +98,38 @@ func (s *serviceRun) beginRenewal(t *rollout.Task, svc *state.Service, target *m
 	renewals, pins := map[string]state.Renewal{}, map[string]string{}
 	maps.Copy(renewals, t.Renewals)
 	maps.Copy(pins, t.Images)
-	renewing := slices.DeleteFunc(slices.Clone(t.Renewing), func(name string) bool {
-		return !t.AwaitsRenewal(&t.Report, name) && s.runsAlike(svc.Stable, target, name)
-	})
+	s.renewed = nil
 	for _, name := range changed {
 		last, running := t.Renewals[name], t.Report.Renewed[name].Gen
 		next := state.Renewal{Gen: max(last.Gen, running) + 1, From: t.Spec}
 		if t.AwaitsRenewal(&t.Report, name) {
-			if next.From = last.From; s.runsAlike(last.From, target, name) {
-				next.Gen = running
-			}
+			next.From = last.From
+		}
+		if next.From != t.Spec && s.runsAlike(next.From, target, name) {
+			next.Gen = running
+		} else {
+			s.renewed = append(s.renewed, name)
 		}
 		renewals[name] = next
 		if pins[name] = s.pinnedDigests(svc.Target, target)[name]; pins[name] == "" {
 			delete(pins, name)
 		}
-		renewing = append(renewing, name)
 	}
-	slices.Sort(renewing)
-	t.Renewals, t.Renewing, t.Images = renewals, slices.Compact(renewing), pins
-	t.Made, t.RenewedIn, t.StopsRenewing = s.now.Log, s.next.Outcome.Started, false
-	t.Report.Renewed = maps.Clone(t.Report.Renewed)
-	for _, name := range changed { // the rest is about an earlier container
-		if own, isReported := t.Report.Renewed[name]; isReported {
-			t.Report.Renewed[name] = state.Renewed{Gen: own.Gen}
-		}
+	t.Renewals, t.Images, t.StopsRenewing = renewals, pins, false
+	isFinished := func(name string) bool {
+		return !t.AwaitsRenewal(&t.Report, name) && s.runsAlike(svc.Stable, target, name)
 	}
-	s.renewed = changed
+	t.Renewing = slices.Compact(slices.Sorted(slices.Values(append(slices.DeleteFunc(slices.Clone(t.Renewing), isFinished), s.renewed...))))
+	if len(t.Renewing) > 0 {
+		t.Made, t.RenewedIn = s.now.Log, s.next.Outcome.Started
+	}
 }
 
 // resumesAfterRefusedUndo reports whether the containers that an undo has stopped start again with the same spec.
 func (s *serviceRun) resumesAfterRefusedUndo(t *rollout.Task, svc *state.Service) bool {
-	return t.StopsRenewing && t.Current && t.Spec == svc.Target && state.UndoOf(s.v, s.key, svc).SetAside == ""
+	if !t.StopsRenewing || !t.Current || t.Spec != svc.Target {
+		return false
+	}
+	undo := state.UndoOf(s.v, s.key, svc)
+	return undo.SetAside == "" && !undo.IsPending()
 }

@@ -327,7 +327,8 @@ func equalGap(a, b *Gap) bool {
 		a.Released.Equal(b.Released) &&
 		a.IsOver == b.IsOver &&
 		a.Last == b.Last &&
-		a.Next == b.Next
+		a.Next == b.Next &&
+		a.WasPassedOn == b.WasPassedOn
 }
 
 func equalEarlyPorts(a, b *EarlyPorts) bool {

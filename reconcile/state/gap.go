@@ -23,6 +23,8 @@ type Gap struct {
 	Last manifest.Duration `json:"last,omitzero" since:"15"`
 	// Next is the generation of a later task that takes the successor's place, and its clients, once it is prepared.
 	Next int `json:"next,omitempty" since:"16"`
+	// WasPassedOn is set once that has happened. The gap then says nothing about the length of the next one.
+	WasPassedOn bool `json:"passedOn,omitempty" since:"16"`
 }
 
 // Awaits reports whether clients wait for a task of a generation, or may do so later.

@@ -15,7 +15,9 @@ type Renewal struct {
 
 // Renewed is a node's report on a container with a [Renewal].
 type Renewed struct {
-	Gen      int    `json:"gen,omitempty" since:"16"` // of the last container that has started
+	Gen int `json:"gen,omitempty" since:"16"` // of the last container that has started
+	// For is the wanted generation that the other fields are about.
+	For      int    `json:"for,omitempty" since:"16"`
 	Health   Health `json:"health,omitempty" since:"16"`
 	Failures int    `json:"failures,omitempty" since:"16"` // of the wanted container
 	Reason   Reason `json:"reason,omitzero" since:"16"`
@@ -28,6 +30,14 @@ type Renewed struct {
 // AwaitsRenewal reports whether the wanted container of that name has yet to start.
 func (t *Task) AwaitsRenewal(r *Report, name string) bool {
 	return t.Renewals[name].Gen != r.Renewed[name].Gen
+}
+
+// RenewedOf returns what a report says about the wanted container of that name.
+func (t *Task) RenewedOf(r *Report, name string) Renewed {
+	if own := r.Renewed[name]; own.For == t.Renewals[name].Gen {
+		return own
+	}
+	return Renewed{}
 }
 
 // IsRenewalPending reports whether one of the containers of the latest update has yet to start.

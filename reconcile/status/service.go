@@ -185,12 +185,16 @@ func (b *statusBuilder) addTasks(key string) {
 // countTask adds a task that should run to the counters.
 func (b *statusBuilder) countTask(t *TaskStatus) {
 	svc, st := &b.svc, &b.st
+	if svc.Step != state.StepDone && t.Spec == svc.Target && t.Report.Running() {
+		st.Renewing = t.Renewing
+	}
 	standsIn := svc.Instead != "" && t.Spec == svc.Instead
 	serves := t.Report.Ready() && t.Desired == state.DesiredRun && answers.Listens(&t.Task, &t.Report, svc, b.target)
 	if t.Desired == state.DesiredRun && t.Report.Running() && !t.Report.Ready() {
 		serves = b.servesUnready(t)
 	}
-	isUpdated := t.Spec == svc.Target && t.Restart >= svc.Restart && (serves || !b.hasServingPredecessor(t))
+	isCurrent := t.Spec == svc.Target && t.Restart >= svc.Restart && !t.IsRenewalPending(&t.Report)
+	isUpdated := isCurrent && (serves || !b.hasServingPredecessor(t))
 	if (isUpdated || standsIn) && t.Slot != b.updatedSlot {
 		b.updatedSlot = t.Slot
 		st.Updated++
@@ -314,7 +318,7 @@ func (b *statusBuilder) chooseReason(key string, awaited state.Reason) {
 		st.Reason = migration.ExplainPause(b.v, key, svc)
 		st.NeedsDecision = st.Reason != svc.Reason
 	}
-	taskSaysMore := b.problem.ID != "" && (b.problem.ID != catalog.TaskNodeGone || svc.Bad != "")
+	taskSaysMore := b.problem.ID != "" && svc.Reason.ID != catalog.TaskMoveStalled && (b.problem.ID != catalog.TaskNodeGone || svc.Bad != "")
 	if st.Reason.ID == "" || (!paused && taskSaysMore) {
 		st.Reason = cmp.Or(b.problem, b.crashLoop, b.drift)
 	}

@@ -145,6 +145,8 @@ type ServiceStatus struct {
 	// responses of the API have them.
 	Display      state.Display `json:"display,omitzero"`
 	DisplayImage string        `json:"displayImage,omitempty"`
+	// Renewing names the joined services that its unfinished update replaces, while the rest of its task runs.
+	Renewing []string `json:"renewing,omitempty"`
 	// NotStarted is set if the stack's rollout stalled before it reached the service.
 	NotStarted bool `json:"notStarted,omitempty"`
 	// NeedsDecision is set if the rollout can neither continue nor roll back by itself. Reason has the options.

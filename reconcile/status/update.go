@@ -35,6 +35,8 @@ type Update struct {
 	From     string            `json:"from"` // the images are the same if something else has changed
 	To       string            `json:"to"`
 	Revision manifest.Revision `json:"revision"` // that has brought it
+	// Joined is the container with those images, unless that is the main one.
+	Joined string `json:"joined,omitempty"`
 	// FromDigest and ToDigest are set if the same tag has got another digest.
 	FromDigest string `json:"fromDigest,omitempty"`
 	ToDigest   string `json:"toDigest,omitempty"`
@@ -173,8 +175,17 @@ func (u *Update) addImages(v *state.View, stack, from, to string) {
 		if hasTagMoved || was.Image != c.Image {
 			u.From = was.Image
 			u.To = c.Image
+			if i > 0 && !next.IsPod() {
+				u.Joined = c.Name
+			}
 			return
 		}
+	}
+	if len(next.Containers) < 2 || next.IsPod() {
+		return
+	}
+	if changed, _ := manifest.ReplacedContainers(old, next); len(changed) == 1 && changed[0] != next.Main().Name {
+		u.Joined, u.From, u.To = changed[0], next.Container(changed[0]).Image, next.Container(changed[0]).Image
 	}
 }
 

@@ -165,7 +165,9 @@ func describePause(s plan.Step) string {
 	if s.ClientsWait {
 		note = "new connections wait until its new task is ready"
 	}
-	if s.LastDown > 0 {
+	if len(s.Joined) > 0 {
+		note = strings.NewReplacer("its new tasks are", state.ListSome(s.Joined)+" is", "its new task", state.ListSome(s.Joined)).Replace(note)
+	} else if s.LastDown > 0 {
 		note += ", last time for " + s.LastDown.String()
 	}
 	for _, detail := range []string{s.Warnings[i].Cause.Summary, s.Warnings[i].Next} {

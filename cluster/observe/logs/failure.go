@@ -17,8 +17,21 @@ func (rd *Reader) localQuery(d logDir, q api.LogQuery) tasklog.Query {
 	if !q.Failure {
 		return local
 	}
+	if joined, isRolledBack := failedJoined(rd.View(), d.task); joined != "" && !isRolledBack { // its last stop was the old version's
+		return local
+	}
 	r, _ := rd.View().Reports.Get(d.task)
 	return tasklog.BeforeFailure(d.path, local, r.Value.Running() && r.Value.Failures > 0)
+}
+
+// failedJoined returns the joined service of a task whose update has failed, or "".
+func failedJoined(v *state.View, task string) (name string, isRolledBack bool) {
+	t, _ := v.Tasks.Get(task)
+	svc, _ := v.Services.Get(t.Value.Key())
+	if cause := svc.Value.Reason.Cause; cause.Task == task {
+		return cause.Container, svc.Value.Bad != ""
+	}
+	return "", false
 }
 
 // mask hides the secrets of a task in a line, and reports whether that was possible. A part of a line may have half of one.

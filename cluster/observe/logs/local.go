@@ -23,6 +23,9 @@ type logDir struct {
 
 // logDirs returns the local logs that match a query.
 func (rd *Reader) logDirs(v *state.View, q api.LogQuery) []logDir {
+	if q.Failure && q.Container == "" {
+		q.Container, _ = failedJoined(v, q.Task)
+	}
 	return selectContainer(rd.allLogDirs(v, q), q.Container)
 }
 

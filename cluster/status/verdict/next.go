@@ -67,6 +67,11 @@ type failure struct {
 	stack *status.StackStatus
 }
 
+// loggedService returns the service whose log shows the failure, which may be a joined one.
+func (f failure) loggedService() string {
+	return cmp.Or(findService(f.stack, f.Service).Reason.Cause.Container, f.Service)
+}
+
 // stepRules choose the next step after a failed update. The first that applies decides. If none does, the failure's
 // reason has the step.
 var stepRules = []struct {
@@ -84,7 +89,7 @@ var stepRules = []struct {
 	}},
 	{"still migrating", func(f failure) bool { return f.Phase == status.UpdateMigrating }, func(f failure) string {
 		return fmt.Sprintf("wait, because it may still be migrating; if `gitopsctl logs %s/%s` shows that it fails, %s",
-			f.stack.Name, f.Service, f.wayBack())
+			f.stack.Name, f.loggedService(), f.wayBack())
 	}},
 	{"it may yet go back by itself", func(f failure) bool { return f.stack.Outcome.Kind == "" }, nil},
 	{"crashed after its deployment", func(f failure) bool { return f.Phase == status.UpdateCrashed }, func(f failure) string {
@@ -97,7 +102,7 @@ var stepRules = []struct {
 	{"data has no copy", failure.isKeptForData, func(f failure) string {
 		_, own := SplitReason(f.stack.Outcome.Reason)
 		return joinAdvice(fmt.Sprintf("see `gitopsctl logs %s/%s`, and push a fix, or run %s to roll back anyway",
-			f.stack.Name, f.Service, f.losslessCommand()), own)
+			f.stack.Name, f.loggedService(), f.losslessCommand()), own)
 	}},
 }
 
@@ -169,6 +174,7 @@ func (f failure) commit() string {
 }
 
 func (f failure) String() string {
+	f.Service = cmp.Or(f.Joined, f.Service)
 	if f.FromDigest != f.ToDigest {
 		return f.Service + ", to the new image " + FamiliarName(f.To+"@"+f.ToDigest)
 	}
@@ -312,6 +318,9 @@ func describeNow(s *status.StackStatus, service string) string {
 	}
 	for i := range s.Services {
 		if svc := &s.Services[i]; (service == "" || svc.Name == service) && isDown(svc, nil) {
+			if len(svc.Renewing) > 0 {
+				return "down: " + state.ListSome(svc.Renewing) + "; the other containers of " + svc.Name + " keep running"
+			}
 			return "down: " + svc.Name + " has no ready task"
 		}
 	}

@@ -33,7 +33,7 @@ func serviceConcern(stack *status.StackStatus, svc *status.ServiceStatus) (Conce
 			why = svc.Reason
 		}
 		c := newServiceConcern(svc, SeverityCritical, why)
-		c.Title = c.Subject + " is down"
+		c.Title = nameOfFailing(svc) + " is down"
 		c.Since = svc.DownSince
 		return c, true
 	case isRestartingRoutinely(svc):
@@ -42,6 +42,11 @@ func serviceConcern(stack *status.StackStatus, svc *status.ServiceStatus) (Conce
 		return outageConcern(svc, task), true
 	}
 	return lesserConcern(svc)
+}
+
+// nameOfFailing returns the key of a service, or that of the joined service that it is replacing.
+func nameOfFailing(svc *status.ServiceStatus) string {
+	return state.ServiceKey(svc.Stack, cmp.Or(strings.Join(svc.Renewing, " or "), svc.Name))
 }
 
 func newServiceConcern(svc *status.ServiceStatus, severity Severity, why state.Reason) Concern {
@@ -99,7 +104,7 @@ func outageConcern(svc *status.ServiceStatus, task *status.TaskStatus) Concern {
 		c.Severity = SeverityError
 	}
 	describeOutage(&c, svc, task)
-	c.Title = c.Subject + " " + outageState(svc, task)
+	c.Title = nameOfFailing(svc) + " " + outageState(svc, task)
 	why := svc.Reason
 	if task != nil && c.Reason == task.Report.Reason.ID {
 		why = task.Report.Reason

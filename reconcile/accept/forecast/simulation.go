@@ -93,6 +93,13 @@ func addPlacements(steps []plan.Step, before, after *state.View, now plan.Now, s
 			s.Places = d.placements(key)
 			s.Warnings = append(s.Warnings, d.portWarnings(after, key)...)
 		}
+		isRenewal := func(o plan.Step) bool { return len(o.Joined) > 0 && o.Stack == s.Stack && o.Service == s.Service }
+		if at := slices.IndexFunc(d.Steps, isRenewal); at >= 0 && s.Action == plan.ActReplace {
+			s.Joined = d.Steps[at].Joined
+			next := after.ServiceSpec(lookup.Applied(after, s.Stack).Services[s.Service])
+			only := "only " + state.ListSome(s.Joined) + ", while the rest of its task runs"
+			s.Reason.Message = strings.Replace(s.Reason.Message, describeStrategy(next, 1), only, 1)
+		}
 		if s.Action == plan.ActUpdate && d.awaitsData(s.Stack) && leavesNodes(before, after, key) {
 			s.Action = plan.ActReplace
 			s.Reason = plan.Reasonf(plan.ReasonDisplaced, "moves to another node once the data has been copied")

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/operate/checkpoint"
 	"github.com/gitopsd/gitopsd/reconcile/plan"
@@ -28,9 +29,15 @@ type bump struct {
 	declarations *manifest.Stack // of the revision
 	spec         *manifest.Service
 	targets      []checkpoint.Target
+	joined       []string // the only containers that are replaced
 }
 
 func (b *bump) key() string { return state.ServiceKey(b.stack, b.spec.Name) }
+
+// name is the key of the service that the user has changed.
+func (b *bump) name() string {
+	return state.ServiceKey(b.stack, cmp.Or(strings.Join(b.joined, " and "), b.spec.Name))
+}
 
 func (b *bump) hasOwnData() bool {
 	return slices.ContainsFunc(b.targets, func(t checkpoint.Target) bool { return !t.IsIndirect })
@@ -67,12 +74,12 @@ func UndoNotes(
 			notes = append(notes, note)
 		case !next.hasOwnData() && len(migration.OwnDatabases(v, next.stack, next.spec)) == 0:
 		case left != "":
-			notes = append(notes, next.key()+" can be rolled back automatically, with the data in "+state.ListSome(names)+".")
+			notes = append(notes, next.name()+" can be rolled back automatically, with the data in "+state.ListSome(names)+".")
 		default:
-			covered = append(covered, next.key())
+			covered = append(covered, next.name())
 		}
 		if left != "" {
-			notes = append(notes, "An undo of "+next.key()+" leaves "+left+".")
+			notes = append(notes, "An undo of "+next.name()+" leaves "+left+".")
 		}
 	}
 	if len(covered) > 0 {
@@ -88,7 +95,7 @@ func findBumps(v *state.View, b *manifest.Bundle, steps []plan.Step) (all []*bum
 		if spec := bumpedSpec(v, b, step); spec != nil && !slices.ContainsFunc(all, isListed) {
 			at := slices.IndexFunc(b.Stacks, func(s manifest.Stack) bool { return s.Name == step.Stack })
 			targets := slices.DeleteFunc(checkpoint.TargetsOfPart(v, step.Stack, spec, step.Joined), isOfSystem)
-			all = append(all, &bump{step.Stack, &b.Stacks[at], spec, targets})
+			all = append(all, &bump{step.Stack, &b.Stacks[at], spec.Only(step.Joined), targets, step.Joined})
 		}
 	}
 	slices.SortFunc(all, func(a, b *bump) int { return cmp.Compare(a.key(), b.key()) })
@@ -118,7 +125,7 @@ func (f *undoForecast) describe(b *bump) string {
 	databases, own := migration.DatabasesOf(f.v, b.stack, b.spec), migration.OwnDatabases(f.v, b.stack, b.spec)
 	svc, _ := f.v.Services.Get(b.key())
 	if upgrade := migration.ExplainMajorUpgrade(f.v.ServiceSpec(svc.Value.Stable), b.spec); upgrade != "" && b.hasOwnData() {
-		return b.key() + " will fail: " + upgrade + "."
+		return b.name() + " will fail: " + upgrade + "."
 	}
 	old := migration.CheckpointLeftBy(f.v, b.stack, b.spec)
 	isOlder := old != nil && migration.IsOlderImage(f.v, b.stack, b.spec, coverage.ImagesOf(f.v.ServiceSpec(svc.Value.Target)))
@@ -129,23 +136,23 @@ func (f *undoForecast) describe(b *bump) string {
 		return "" // it has nothing to undo; a shared database never rolls back for one of its clients
 	}
 	if isOlder {
-		note := b.key() + volumes.NoteOlderImage + ", on data that a newer one has used."
+		note := b.name() + volumes.NoteOlderImage + ", on data that a newer one has used."
 		if command := rollbackCommandFor(f.v, old); command != "" {
 			note += " To roll the data back too, first run `" + command + "`."
 		}
 		return note
 	}
 	if gaps := f.gapsOf(b); len(gaps) > 0 {
-		return fmt.Sprintf("If %s fails, not all of its data can be rolled back: %s.", b.key(), state.ListSome(gaps))
+		return fmt.Sprintf("If %s fails, not all of its data can be rolled back: %s.", b.name(), state.ListSome(gaps))
 	}
 	manual := f.manualReasons(b)
 	if len(manual) == 0 || !b.hasOwnData() {
 		return ""
 	}
 	if lacks := f.lacksOf(f.bumpsOf(b.stack)...); len(lacks) > 0 { // the command is for the whole stack
-		return fmt.Sprintf("If %s fails, its data may need a backup: %s.", b.key(), state.ListSome(append(lacks, manual...)))
+		return fmt.Sprintf("If %s fails, its data may need a backup: %s.", b.name(), state.ListSome(append(lacks, manual...)))
 	}
-	return fmt.Sprintf("If %s fails, its data may need `gitopsctl rollback %s --with-data`: %s.", b.key(), b.stack, state.ListSome(manual))
+	return fmt.Sprintf("If %s fails, its data may need `gitopsctl rollback %s --with-data`: %s.", b.name(), b.stack, state.ListSome(manual))
 }
 
 // describeDatabases is describe for an application whose data is all in some databases.
@@ -158,7 +165,7 @@ func (f *undoForecast) describeDatabases(b *bump, databases []string) string {
 		return ""
 	}
 	return fmt.Sprintf("If %s fails after it has used %s, it stays down: %s.",
-		b.key(), state.ListSome(databases), state.ListSome(why))
+		b.name(), state.ListSome(databases), state.ListSome(why))
 }
 
 func (f *undoForecast) bumpsOf(stack string) []*bump {

@@ -53,6 +53,13 @@ func observe(t *testing.T, services ...service) (*state.View, []endpoints.Servic
 				report.Sockets = &state.Sockets{}
 			case "stopping":
 				task.Desired = state.DesiredStop
+			case "listening":
+				report.Sockets = &state.Sockets{Open: []string{"80/tcp", "80/udp"}}
+			case "half-open":
+				report.Sockets = &state.Sockets{Open: []string{"80/udp"}}
+			case "keeps-udp", "keeps-all":
+				task.Desired = state.DesiredStop
+				report = state.Report{Phase: state.PhaseStopping, Keeps: state.Traffic(strings.TrimPrefix(condition, "keeps-"))}
 			case "aside":
 				task.Spec += "2"
 			}
@@ -104,6 +111,14 @@ func TestPublish(t *testing.T) {
 		"one passes its check":  {[]service{{tasks: "1:unhealthy 2:ready"}}, "s/a [10.0.2.2]"},
 		"readiness check fails": {[]service{{tasks: "1:unready"}}, "s/a []"},
 		"not listening yet":     {[]service{{tasks: "1:closed 2:ready"}}, "s/a [10.0.2.2]"},
+		"one port not open yet": {[]service{{tasks: "1:half-open 2:listening"}}, "s/a [10.0.2.2]"},
+		"its other port":        {[]service{{tasks: "1:half-open 2:listening", port: udp}}, "s/a [10.0.1.1]"},
+		"stopping, UDP":         {[]service{{tasks: "2:keeps-udp 1:created", port: udp}}, "s/a [10.0.2.1]"},
+		"stopping, TCP":         {[]service{{tasks: "2:keeps-udp 1:created"}}, "s/a []"},
+		"still accepting":       {[]service{{tasks: "2:keeps-all 1:closed"}}, "s/a [10.0.2.1]"},
+		"another one serves":    {[]service{{tasks: "1:keeps-all 2:listening"}}, "s/a [10.0.2.2]"},
+		"but not on this node":  {[]service{{tasks: "1:keeps-all 2:listening", port: host}}, "s/a [10.0.1.1]"},
+		"stopping, unreachable": {[]service{{tasks: "3:keeps-all 4:keeps-all"}}, "s/a []"},
 		"host mode":             {[]service{{tasks: "1:starting 2:ready", port: host}}, "s/a []"},
 		"bound to an address":   {[]service{{tasks: "2:ready", port: bound}}, ""},
 		"not enabled":           {[]service{{tasks: "2:ready", legacy: true}}, ""},

@@ -68,7 +68,7 @@ func (p *taskPlanner) reportRenewals(rep *state.Report) {
 	rep.Images, rep.Renewed = digests, map[string]state.Renewed{}
 	for _, name := range state.Keys(p.a.Renewals) {
 		c := p.startedContainer(name)
-		own := state.Renewed{Gen: p.startedGen(name), IsStopped: p.a.StopsRenewing && (c == nil || !c.isLive())}
+		own := state.Renewed{Gen: p.startedGen(name), For: p.a.Renewals[name].Gen, IsStopped: p.a.StopsRenewing && (c == nil || !c.isLive())}
 		switch t := p.mem.Trouble; {
 		case p.awaitsRenewal(name) && t != nil:
 			if own.Reason = t.Reason; t.Fault || t.Permanent {

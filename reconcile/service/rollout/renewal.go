@@ -14,7 +14,8 @@ import (
 // ShowRenewal changes the task and its report so that they describe only those containers, until the rollout is done.
 func (t *Task) ShowRenewal(svc *state.Service) {
 	isPending := t.IsRenewalPending(&t.Report)
-	if len(t.Renewing) == 0 || svc.Step == state.StepDone && !isPending || t.NeedsTask() {
+	isOver := (svc.Step == state.StepDone || t.Spec != svc.Target) && !isPending
+	if len(t.Renewing) == 0 || isOver || t.NeedsTask() {
 		return
 	}
 	if t.Done.Before(t.Made) {
@@ -26,7 +27,7 @@ func (t *Task) ShowRenewal(svc *state.Service) {
 		r.Reason = state.Reason{}
 	}
 	for _, name := range t.Renewing {
-		own := r.Renewed[name]
+		own := t.RenewedOf(r, name)
 		r.Failures += own.Failures
 		if own.Reason.ID != "" {
 			r.Reason = own.Reason
@@ -44,7 +45,7 @@ func (t *Task) ShowRenewal(svc *state.Service) {
 // NeedsTask reports whether the node has declined to replace a container by itself.
 func (t *Task) NeedsTask() bool {
 	for _, name := range t.Renewing {
-		if t.Report.Renewed[name].NeedsTask && t.AwaitsRenewal(&t.Report, name) {
+		if t.RenewedOf(&t.Report, name).NeedsTask {
 			return true
 		}
 	}

@@ -119,7 +119,11 @@ func requireEntrances(t *rollout.Task, svc *state.Service, target *manifest.Serv
 			continue
 		}
 		t.Report.Health = state.HealthStarting
-		t.Report.Reason = describeClosed(e, sockets)
+		own := *sockets
+		if len(t.Renewing) > 0 { // the others are those of its neighbors
+			own.Open = slices.DeleteFunc(slices.Clone(own.Open), func(port string) bool { return slices.Contains(svc.Baseline.Open, port) })
+		}
+		t.Report.Reason = describeClosed(e, &own)
 		isMoved := slices.ContainsFunc(unusedPorts(all, sockets), func(port string) bool {
 			return !slices.Contains(svc.Baseline.Open, port)
 		})
