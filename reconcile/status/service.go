@@ -119,7 +119,8 @@ func (b *statusBuilder) addHealth() {
 		satisfied.Autoscale = &ScaleStatus{} // waking is no outage
 	}
 	st.worsen(serviceHealth(svc, satisfied))
-	if b.crashLoop.ID != "" && st.Health == Healthy {
+	isCrashing := b.crashLoop.ID != "" && st.Health == Healthy
+	if isCrashing || svc.Reason.ID == catalog.TaskMoveStalled {
 		st.worsen(Degraded)
 	}
 	b.addRotation()
@@ -187,6 +188,11 @@ func (b *statusBuilder) countTask(t *TaskStatus) {
 	svc, st := &b.svc, &b.st
 	if svc.Step != state.StepDone && t.Spec == svc.Target && t.Report.Running() {
 		st.Renewing = t.Renewing
+		for _, name := range t.Renewing {
+			if why := t.RenewedOf(&t.Report, name).Reason; why.ID != "" && t.AwaitsRenewal(&t.Report, name) {
+				b.problem = plan.Reasonf(why.ID, "%s: ", name).Quote(why)
+			}
+		}
 	}
 	standsIn := svc.Instead != "" && t.Spec == svc.Instead
 	serves := t.Report.Ready() && t.Desired == state.DesiredRun && answers.Listens(&t.Task, &t.Report, svc, b.target)

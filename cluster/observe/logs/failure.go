@@ -17,7 +17,10 @@ func (rd *Reader) localQuery(d logDir, q api.LogQuery) tasklog.Query {
 	if !q.Failure {
 		return local
 	}
-	if joined, isRolledBack := failedJoined(rd.View(), d.task); joined != "" && !isRolledBack { // its last stop was the old version's
+	if joined, isRolledBack := failedJoined(rd.View(), d.task); joined != "" { // all its versions share one log
+		if local.Attempts = tasklog.Last; isRolledBack {
+			local.Attempts = tasklog.Previous
+		}
 		return local
 	}
 	r, _ := rd.View().Reports.Get(d.task)
