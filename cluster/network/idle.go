@@ -2,7 +2,6 @@ package network
 
 import (
 	"context"
-	"errors"
 	"net/netip"
 	"slices"
 	"time"
@@ -58,7 +57,10 @@ func (m *Manager) ResetIdle(task string, from []netip.Addr, quiet time.Duration)
 		}
 		return nil
 	})
-	return errors.Join(err, m.resetConnections(task, idle))
+	if err != nil {
+		return err
+	}
+	return m.resetConnections(task, idle)
 }
 
 // resetUnused resets the released connections on which neither side sends anything. A proxy dials for each waiting
@@ -87,7 +89,10 @@ func (m *Manager) resetUnused(ctx context.Context, task string, released map[con
 			return nil
 		})
 		blocking := slices.DeleteFunc(suspects, func(c connection) bool { return !isBlocked[c.server] })
-		if err = errors.Join(err, m.resetConnections(task, append(unused, blocking...))); err != nil {
+		if err == nil {
+			err = m.resetConnections(task, append(unused, blocking...))
+		}
+		if err != nil {
 			m.log.Debug("failed to reset unused connections", "task", task, "error", err) // the task may be gone
 			return
 		}

@@ -105,8 +105,12 @@ func deleteFlowsOf(addrs []netip.Addr) (err error) {
 			}
 			return nil
 		}
-		if slices.ContainsFunc(addrs, isOfFamily) {
-			err = cmp.Or(err, visitFlows(family, UDP, remove), visitFlows(family, SCTP, remove))
+		if !slices.ContainsFunc(addrs, isOfFamily) {
+			continue
+		}
+		for _, p := range []Protocol{UDP, SCTP} {
+			failure := visitFlows(family, p, remove)
+			err = cmp.Or(err, failure)
 		}
 	}
 	return err
@@ -133,7 +137,8 @@ func visitFlows(family uint8, p Protocol, visit func(entry map[uint16][]byte, se
 	for _, message := range messages {
 		entry := attributes(message[min(len(message), nl.SizeofNfgenmsg):])
 		if sent := parseTuple(entry[nl.CTA_TUPLE_ORIG]); sent.protocol == p.number() {
-			err = cmp.Or(err, visit(entry, sent, parseTuple(entry[nl.CTA_TUPLE_REPLY])))
+			failure := visit(entry, sent, parseTuple(entry[nl.CTA_TUPLE_REPLY])) // the other entries are still visited
+			err = cmp.Or(err, failure)
 		}
 	}
 	return err

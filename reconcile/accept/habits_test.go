@@ -119,11 +119,15 @@ func TestBumpThatBreaksACheckServesAndFails(t *testing.T) {
 }
 
 func TestStartingTaskGetsNoPortWithoutAnAnswer(t *testing.T) {
-	for service, more := range map[string]string{"on-80:1 port=81:80": " env.ANSWER=500", "on-5432:1 port=81:5432": ""} {
-		a := newApplication(t, service)
-		a.deploy("c2", service+" env.CHECK=fails"+more, time.Minute)
-		a.want("")
-	}
+	a := newApplication(t, "on-80:1 port=81:80")
+	a.deploy("c2", "on-80:1 port=81:80 env.CHECK=fails env.ANSWER=500", time.Minute)
+	a.want("")
+}
+
+func TestPortWithoutASiteOpensWhileTheCheckIsPending(t *testing.T) {
+	a := newApplication(t, "on-5432:1 port=81:5432")
+	a.deploy("c2", "on-5432:1 port=81:5432 env.CHECK=fails", time.Minute)
+	a.want("published")
 }
 
 func TestPortThatClosesBetweenDeploymentsIsAWarning(t *testing.T) {

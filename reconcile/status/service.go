@@ -186,14 +186,7 @@ func (b *statusBuilder) addTasks(key string) {
 // countTask adds a task that should run to the counters.
 func (b *statusBuilder) countTask(t *TaskStatus) {
 	svc, st := &b.svc, &b.st
-	if svc.Step != state.StepDone && t.Spec == svc.Target && t.Report.Running() {
-		st.Renewing = t.Renewing
-		for _, name := range t.Renewing {
-			if why := t.RenewedOf(&t.Report, name).Reason; why.ID != "" && t.AwaitsRenewal(&t.Report, name) {
-				b.problem = plan.Reasonf(why.ID, "%s: ", name).Quote(why)
-			}
-		}
-	}
+	b.noteRenewal(t)
 	standsIn := svc.Instead != "" && t.Spec == svc.Instead
 	serves := t.Report.Ready() && t.Desired == state.DesiredRun && answers.Listens(&t.Task, &t.Report, svc, b.target)
 	if t.Desired == state.DesiredRun && t.Report.Running() && !t.Report.Ready() {
@@ -210,6 +203,19 @@ func (b *statusBuilder) countTask(t *TaskStatus) {
 	}
 	b.addFindings(t, standsIn || serves)
 	b.countReady(t, standsIn || serves)
+}
+
+// noteRenewal records which joined services a task replaces, and what they wait for.
+func (b *statusBuilder) noteRenewal(t *TaskStatus) {
+	if b.svc.Step == state.StepDone || t.Spec != b.svc.Target || !t.Report.Running() {
+		return
+	}
+	b.st.Renewing = t.Renewing
+	for _, name := range t.Renewing {
+		if why := t.RenewedOf(&t.Report, name).Reason; why.ID != "" && t.AwaitsRenewal(&t.Report, name) {
+			b.problem = plan.Reasonf(why.ID, "%s: ", name).Quote(why)
+		}
+	}
 }
 
 // servesUnready reports whether a running task that is not ready does its work, and notes why it is not.

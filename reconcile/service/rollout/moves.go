@@ -446,9 +446,10 @@ func (m *machine) startReplacement(slot Slot) {
 		return
 	}
 	holdsClients := func(t *Task) bool {
-		return !m.policy.StartFirst && m.in.Service.Gap.Waits && t.Gen == m.in.Service.Gap.Gen
+		return len(old) == 1 && !m.policy.StartFirst && m.in.Service.Gap.Waits && t.Gen == m.in.Service.Gap.Gen
 	}
-	m.stop(slot, slices.DeleteFunc(m.neverReady(old), holdsClients), state.Reason{ID: catalog.TaskSuperseded, Message: "never became ready"})
+	unneeded := slices.DeleteFunc(m.neverReady(old), holdsClients)
+	m.stop(slot, unneeded, state.Reason{ID: catalog.TaskSuperseded, Message: "never became ready"})
 	m.stop(slot, redundantTasks(old, m.in.Service.Aside), state.Reason{
 		ID:      catalog.TaskSuperseded,
 		Message: "another task of the slot serves until it is replaced",
