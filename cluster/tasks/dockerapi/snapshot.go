@@ -183,6 +183,8 @@ func (s *snapshot) addService(stack string, found endpoints.Service) {
 	}
 	if len(svc.vips) > 0 {
 		bridgeGap(found, tasks)
+	} else if s.keepsHostRoutes(found) {
+		bridgeRestart(tasks)
 	}
 	alignRouters(tasks)
 	for _, t := range tasks {

@@ -70,3 +70,33 @@ func bridgeGap(svc endpoints.Service, tasks []*task) {
 		}
 	}
 }
+
+// keepsHostRoutes reports whether Traefik should keep its routes while the only task of a service in the host's network is
+// replaced. The address stays the same, and Traefik would restore a removed route up to two seconds late.
+func (s *snapshot) keepsHostRoutes(svc endpoints.Service) bool {
+	hasReadiness := func(c manifest.Container) bool { return c.Readiness != nil }
+	awaitsVerdict := func(t endpoints.Task) bool {
+		return t.Done.IsZero() && len(state.CopiesOfTask(s.view, t.Stack, t.ID)) > 0
+	}
+	isPlain := svc.Manifest.NetworkMode == "host" && isSingleStopFirst(svc) && !slices.ContainsFunc(svc.Manifest.Containers, hasReadiness)
+	isHeld := svc.Hold != "" || svc.Stable == "" || slices.ContainsFunc(svc.Tasks, awaitsVerdict)
+	return s.scope.traefik != "" && isPlain && !isHeld
+}
+
+// bridgeRestart shows the tasks as healthy if one of them is meant to run, none is ready, and no health check objects.
+func bridgeRestart(tasks []*task) {
+	isWanted := func(t *task) bool { return t.Desired != state.DesiredStop }
+	isDecided := func(t *task) bool {
+		health := t.report.Value.Health
+		return t.isReady || health == state.HealthStarting || health == state.HealthUnhealthy
+	}
+	if !slices.ContainsFunc(tasks, isWanted) || slices.ContainsFunc(tasks, isDecided) {
+		return
+	}
+	for _, t := range tasks {
+		if t.hasContainers() {
+			t.isReady = true
+			t.report.Value.Phase = state.PhaseRunning
+		}
+	}
+}

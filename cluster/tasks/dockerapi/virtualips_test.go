@@ -63,3 +63,19 @@ func TestUpdateChangesNoRouteOfTraefik(t *testing.T) {
 		}
 	}
 }
+
+func TestUpdateInTheHostNetworkKeepsTheRouteOfTraefik(t *testing.T) {
+	f := newFixture(t)
+	spec := *f.View().ServiceSpec("spec")
+	spec.NetworkMode = "host"
+	f.apply(state.Set("spec", state.Spec{Service: spec}), state.Set("shop/web", state.Service{Target: "spec", Stable: "spec"}))
+	f.setTask("shop", 2, state.DesiredReady, state.PhaseCreated)
+	f.setTask("shop", 1, state.DesiredStop, state.PhaseGone)
+	if traefik, others := f.servers(f.client.task), f.servers(""); len(traefik) != 1 || len(others) != 0 {
+		t.Errorf("in the gap, Traefik sees %q, and others %q", traefik, others)
+	}
+	f.setTask("shop", 2, state.DesiredStop, state.PhaseStopping)
+	if traefik := f.servers(f.client.task); len(traefik) != 0 {
+		t.Errorf("Traefik sees %q of a stopped service", traefik)
+	}
+}
