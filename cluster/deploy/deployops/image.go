@@ -145,6 +145,10 @@ func (c *Commands) restartJoined(ctx context.Context, r feature.Request) (api.Re
 	if e.Value.Stopped {
 		return api.Result{}, api.Conflictf("%s is stopped; run `gitopsctl start %s`", key, key)
 	}
+	if host.Replicas > 1 || host.Autoscale != nil { // only whole tasks take turns
+		r.Service = host.Name
+		return c.restartServices(ctx, r, nil)
+	}
 	st, _ := v.Stacks.Get(r.Stack)
 	if err := c.permit(ctx, r.Stack, requested(policy.ActionReplace, r.Stack, host.Name)); err != nil {
 		return api.Result{}, err

@@ -174,7 +174,9 @@ func (c *config) route(spec *Route, old *config) *route {
 	if spec.Sleep != nil {
 		r.activity = inherit(c.activity, old.activity, spec.Service)
 	}
-	if spec.Successor != "" {
+	if spec.IsServedMeanwhile {
+		r.waitEnd = never
+	} else if spec.Successor != "" {
 		c.waits[spec.Successor] = cmp.Or(c.waits[spec.Successor], old.waits[spec.Successor], new(uptime()+spec.WaitLimit))
 		r.waitEnd = *c.waits[spec.Successor]
 	}

@@ -69,14 +69,22 @@ func (x *exchange) RoundTrip(req *http.Request) (*http.Response, error) {
 		return nil, err
 	}
 	x.route.earnRetry()
+	hasWaited := false
 	for tried := []*backend(nil); ; tried = append(tried, x.try.backend) {
 		x.attachBody(req, replay)
-		if err = x.sendOnce(req, tried); !x.shouldRetry(err, canRepeat) {
+		err = x.sendOnce(req, tried)
+		if x.route.Successor != "" && !hasWaited && x.isUnsent(err, canRepeat) {
+			hasWaited = true
+			if err = x.awaitSuccessor(); err != nil {
+				break
+			}
+		} else if x.shouldRetry(err, canRepeat) {
+			x.try.end()
+			x.retries++
+			x.route.counters.retries.Add(1)
+		} else {
 			break
 		}
-		x.try.end()
-		x.retries++
-		x.route.counters.retries.Add(1)
 		req = req.Clone(req.Context()) // the transport may still read the previous one
 	}
 	if err != nil {
@@ -169,10 +177,17 @@ func (x *exchange) shouldRetry(err error, canRepeat bool) bool {
 		return false
 	}
 	// A failed connection attempt has no effect and causes no load, so it needs no budget.
-	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "dial" {
-		return canRepeat || x.body == nil || !x.body.started.Load()
+	if x.isUnsent(err, canRepeat) {
+		return true
 	}
 	return canRepeat && x.route.spendRetry()
+}
+
+// isUnsent reports whether a connection attempt has failed, and the request is still whole.
+func (x *exchange) isUnsent(err error, canRepeat bool) bool {
+	op, ok := errors.AsType[*net.OpError](err)
+	isWhole := canRepeat || x.body == nil || !x.body.started.Load()
+	return ok && op.Op == "dial" && isWhole && !x.hasClientFailed()
 }
 
 func (x *exchange) countError() {

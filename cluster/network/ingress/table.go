@@ -51,6 +51,8 @@ type Route struct {
 	// Successor is the task for which requests wait during an update, for at most WaitLimit from the first table that names it.
 	Successor string        `json:",omitempty"`
 	WaitLimit time.Duration `json:",omitempty"`
+	// IsServedMeanwhile is set while the stopping task still takes requests. That time does not count.
+	IsServedMeanwhile bool `json:",omitempty"`
 	// IsLastResort gives the share of a weighted route to the others, because its tasks are unlikely to answer.
 	IsLastResort bool `json:",omitempty"`
 }

@@ -96,7 +96,7 @@ func (r *route) waitLimits() (queue int, timeout time.Duration) {
 	case r.Sleep != nil:
 		return r.Sleep.Queue, r.Sleep.WakeTimeout.Std()
 	case r.Successor != "":
-		return maxWaitingForUpdate, max(0, r.waitEnd-uptime())
+		return maxWaitingForUpdate, min(r.WaitLimit, max(0, r.waitEnd-uptime()))
 	}
 	return 0, 0
 }
@@ -136,6 +136,20 @@ func (x *exchange) awaitTask() error {
 			x.route = next
 		}
 	}
+}
+
+// awaitSuccessor holds a request whose task has stopped accepting connections during an update.
+func (x *exchange) awaitSuccessor() error {
+	x.try.backend.hasAccepted.Store(false)
+	x.try.end()
+	if x.holdsSlot {
+		<-x.route.slots
+		x.holdsSlot = false
+	}
+	if err := x.awaitTask(); err != nil {
+		return err
+	}
+	return x.acquireSlot()
 }
 
 func (p *pool) isAwake() bool {

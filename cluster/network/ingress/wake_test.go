@@ -100,3 +100,22 @@ func TestRequestWaitsForTheSuccessorOfAnUpdate(t *testing.T) {
 	r.update(inGap("web.1.3", time.Hour)) // a later table does not prolong it
 	r.expect("503 the service has no ready task", "GET a.test/")
 }
+
+func TestRequestWaitsWhenTheStoppingTaskLeaves(t *testing.T) {
+	old := httptest.NewServer(http.NotFoundHandler())
+	lingering := tableOf(manifest.Route{}, Backend{Task: "web.1.1", Addr: netip.MustParseAddrPort(old.Listener.Addr().String())})
+	route := &lingering.Routes[0]
+	route.Successor, route.WaitLimit, route.IsServedMeanwhile = "web.1.2", time.Minute, true
+	r, result := newRig(t, lingering), make(chan string)
+	r.expect("404", "GET a.test/")
+	old.Close()
+	go func() {
+		got, _ := r.do("GET a.test/")
+		result <- got
+	}()
+	wait.Until(t, 30*time.Second, "the request", func() bool { return len(r.waiting.await(nil)) == 1 })
+	r.update(tableOf(manifest.Route{}, serve(t, func(http.ResponseWriter, *http.Request) {})))
+	if got := <-result; !strings.HasPrefix(got, "200") {
+		t.Errorf("got %q", got)
+	}
+}

@@ -134,6 +134,7 @@ func (l *layout) add(r routes.Route) {
 	out.IsLastResort = r.Weight > 0 && !r.Service.CanAnswer()
 	if at := slices.IndexFunc(r.Service.Tasks, func(t endpoints.Task) bool { return t.IsAwaited }); at >= 0 {
 		out.Successor, out.WaitLimit = r.Service.Tasks[at].ID, state.WaitLimit
+		out.IsServedMeanwhile = len(endpoints.Keeping(r.Service.Tasks, "tcp")) > 0
 	}
 	out.Port = cmp.Or(r.FrontendPort, r.Port)
 	l.addRules(&out, r)
