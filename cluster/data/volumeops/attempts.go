@@ -56,10 +56,13 @@ func (k *keeper) sweepPartial(e *checkpointindex.Entry) []state.Event {
 	v, name := k.View(), checkpointindex.Name(&e.Copy)
 	_, hasDraft := k.drafts.Load(name)
 	report, _ := v.Reports.Get(e.Task)
+	task, hasTask := v.Tasks.Get(e.Task)
+	hasNoRenewalLeft := len(task.Value.Renewals) > 0 && len(task.Value.Renewing) == 0
+	isWithdrawn := !hasTask || hasNoRenewalLeft
 	switch {
-	case !v.Tasks.Has(e.Task) && v.Index >= e.Request.Index: // otherwise the replica is replaying its log
+	case isWithdrawn && v.Index >= e.Request.Index: // otherwise the replica is replaying its log
 		k.remove(&e.Copy)
-	case report.Value.StartedUnix > 0:
+	case report.Value.StartedUnix > 0 && !task.Value.IsRenewalPending(&report.Value):
 		k.drafts.Delete(name)
 		d := new(draft)
 		d.Copy = e.Copy

@@ -200,7 +200,8 @@ func (k *keeper) serveCheckpoint(ctx context.Context, _ api.Reader, request api.
 	defer cancel()
 	control.Await(ctx, k.State, request.Index)
 	task, isKnown := k.View().Tasks.Get(request.Task)
-	if !isKnown || task.Value.Node != api.CallerOf(ctx).Node || !task.Value.Done.IsZero() {
+	isNew := task.Value.Done.IsZero() || len(task.Value.Renewing) > 0
+	if !isKnown || task.Value.Node != api.CallerOf(ctx).Node || !isNew {
 		return struct{}{}, api.Conflictf("the caller has no such new task")
 	}
 	defer k.clocks.Delete(request.Task)
