@@ -63,7 +63,8 @@ func (m *Manager) applyWaits(ctx context.Context, services []endpoints.Service, 
 			t := s.Tasks[i]
 			w, isKnown := former[t.ID]
 			isSuperseded := isKnown && s.Gap.Waits && t.Desired == state.DesiredStop // its clients find the next one
-			if t.Node != m.cfg.Node || t.Gen != s.Gap.Gen && t.Gen != s.Gap.Next && !isSuperseded {
+			isOfGap := t.Gen == s.Gap.Gen || t.Gen == s.Gap.Next || isSuperseded
+			if _, isRenewing := m.pass.RenewedPorts[t.ID]; isRenewing || t.Node != m.cfg.Node || !isOfGap {
 				continue
 			}
 			if delete(former, t.ID); !isKnown {
