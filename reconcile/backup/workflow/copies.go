@@ -1,6 +1,7 @@
 package workflow
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -180,7 +181,8 @@ func WarnOfNewerData(v *state.View, stack string, to state.Applied) string {
 	for _, name := range rel.Value.Names() {
 		spec := v.ServiceSpec(rel.Value.Services[name])
 		if c := migration.CheckpointLeftBy(v, stack, spec); c != nil && current[name] != coverage.ImagesOf(spec) {
-			warning := "; " + name + " keeps the data that its newer image has used"
+			joined := strings.Join(checkpoint.JoinedWithOtherImages(spec, current[name]), " and ")
+			warning := "; " + cmp.Or(joined, name) + " keeps the data that its newer image has used"
 			if command := rollbackCommandFor(v, c); command != "" {
 				warning += "; only if it fails on that, run `" + command + "`, which sets aside the writes since the update"
 			}

@@ -126,7 +126,7 @@ func findLacks(v *state.View, op *volumes.Operation, target state.Outcome) []str
 			continue
 		}
 		updated = append(updated, spec)
-		for _, t := range TargetsOfPart(v, op.Stack, spec, joinedWithOtherImages(spec, op.Images[name])) {
+		for _, t := range TargetsOfPart(v, op.Stack, spec, JoinedWithOtherImages(spec, op.Images[name])) {
 			if !isRestored(t.Volume) {
 				parts = append(parts, unrestoredPart(t, records))
 			}
@@ -135,8 +135,8 @@ func findLacks(v *state.View, op *volumes.Operation, target state.Outcome) []str
 	return migration.Lacks(v, op.Stack, updated, parts)
 }
 
-// joinedWithOtherImages returns the containers of a spec that differ from some images, unless the main one is among them.
-func joinedWithOtherImages(spec *manifest.Service, images string) (names []string) {
+// JoinedWithOtherImages returns the containers of a spec that differ from some images, unless the main one is among them.
+func JoinedWithOtherImages(spec *manifest.Service, images string) (names []string) {
 	current := strings.Fields(images)
 	if spec.IsPod() || len(current) != len(spec.Containers) || current[0] != spec.Main().Reference() {
 		return nil
