@@ -75,7 +75,8 @@ func (s *serviceRun) gatherSlots(
 		s.markDisplaced(&t, &svc, target, node)
 		t.HasOldValues = s.hasOldValues(&t, &svc, target)
 		awaitsRotation := t.HasOldValues && svc.Stable == svc.Target
-		if !t.Outdated && t.Spec != svc.Target && t.Spec != svc.Instead && !awaitsRotation {
+		switch {
+		case !t.Outdated && t.Spec != svc.Target && t.Spec != svc.Instead && !awaitsRotation:
 			s.compareWithTarget(&t, target, effects)
 			if !absent && s.displaced[t.ID] == "" {
 				s.renewIfPossible(&t, &svc, target)
@@ -83,10 +84,10 @@ func (s *serviceRun) gatherSlots(
 			if t.Current && t.Desired != state.DesiredStop && !absent && !s.needsStableSpec(&t, &svc, target) {
 				adopt = append(adopt, t)
 			}
-		} else if s.resumesAfterRefusedUndo(&t, &svc) {
+		case s.resumesAfterRefusedUndo(&t, &svc):
 			s.beginRenewal(&t, &svc, target, nil)
 			adopt = append(adopt, t)
-		} else if t.NeedsTask() {
+		case t.NeedsTask():
 			t.Current, t.Outdated = false, true
 		}
 		if t.Current && !absent {

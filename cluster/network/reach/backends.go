@@ -37,12 +37,13 @@ func withPartlyOpenPorts(all []network.Translation, serving []endpoints.Task, id
 	all = slices.Clip(all)
 	for _, socket := range slices.Compact(sockets) {
 		number, protocol, _ := strings.Cut(socket, "/")
-		port, err := strconv.ParseUint(number, 10, 16)
-		isSame := func(t network.Translation) bool { return t.Port == uint16(port) && string(t.Protocol) == protocol }
+		parsed, err := strconv.ParseUint(number, 10, 16)
+		port := uint16(parsed)
+		isSame := func(t network.Translation) bool { return t.Port == port && string(t.Protocol) == protocol }
 		listening := endpoints.Listening(serving, func(endpoints.Task) string { return socket })
 		if err == nil && len(listening) < len(serving) && !slices.ContainsFunc(all, isSame) {
 			all = append(all, network.Translation{
-				Protocol: network.Protocol(protocol), Port: uint16(port), Target: uint16(port), Backends: endpoints.Addrs(listening, id),
+				Protocol: network.Protocol(protocol), Port: port, Target: port, Backends: endpoints.Addrs(listening, id),
 			})
 		}
 	}

@@ -165,7 +165,7 @@ func (m *Manager) ownDestinations(s endpoints.Service, w *wait, waiting []uint16
 			addr, _ := netip.ParseAddr(n.Value.Addr)
 			w.nodeAddrs = append(w.nodeAddrs, addr)
 		}
-		w.nodeAddrs = slices.DeleteFunc(w.nodeAddrs, func(addr netip.Addr) bool { return !addr.Is4() || addr.IsLoopback() })
+		w.nodeAddrs = slices.DeleteFunc(slices.Clone(w.nodeAddrs), func(addr netip.Addr) bool { return !addr.Is4() || addr.IsLoopback() })
 	}
 	published, virtual := network.Destinations{Addrs: w.nodeAddrs}, network.Destinations{Ports: waiting}
 	for _, p := range endpoints.Ports(s.Service, s.Manifest) {
