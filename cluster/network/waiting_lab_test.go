@@ -216,6 +216,16 @@ func TestLabConnectionsWait(t *testing.T) {
 		mustRead("slow", slow, time.Second, os.ErrDeadlineExceeded)
 		_, err = slow.Write([]byte("GET"))
 		check(t, err)
+		mustRead("unused", unused, time.Second, os.ErrDeadlineExceeded) // it blocks nobody yet
+		check(t, silent.(*net.TCPListener).SetDeadline(time.Now().Add(time.Second)))
+		for c, err := silent.Accept(); err == nil; c, err = silent.Accept() {
+			t.Cleanup(func() { c.Close() })
+		}
+		next, err := within(t, visitor, func() (net.Conn, error) { return net.Dial("tcp4", published) })
+		check(t, err)
+		defer next.Close()
+		_, err = next.Write([]byte("GET"))
+		check(t, err)
 		mustRead("unused", unused, patient, syscall.ECONNRESET)
 		mustRead("used", used, time.Second, os.ErrDeadlineExceeded)
 		mustRead("slow", slow, 10*time.Millisecond, os.ErrDeadlineExceeded)
