@@ -73,17 +73,19 @@ func (x *exchange) RoundTrip(req *http.Request) (*http.Response, error) {
 	for tried := []*backend(nil); ; tried = append(tried, x.try.backend) {
 		x.attachBody(req, replay)
 		err = x.sendOnce(req, tried)
-		if x.route.Successor != "" && !hasWaited && x.isUnsent(err, canRepeat) {
+		mayWait := x.route.Successor != "" && !hasWaited && x.isUnsent(err, canRepeat)
+		if !mayWait && !x.shouldRetry(err, canRepeat) {
+			break
+		}
+		if mayWait {
 			hasWaited = true
 			if err = x.awaitSuccessor(); err != nil {
 				break
 			}
-		} else if x.shouldRetry(err, canRepeat) {
+		} else {
 			x.try.end()
 			x.retries++
 			x.route.counters.retries.Add(1)
-		} else {
-			break
 		}
 		req = req.Clone(req.Context()) // the transport may still read the previous one
 	}
