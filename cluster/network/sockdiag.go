@@ -135,7 +135,8 @@ func parseSocket(message []byte) *tcpSocket {
 // isBlocked reports whether the task has left a connection unaccepted, or its data unread, for some time.
 func (s *tcpSocket) isBlocked(waited time.Duration) bool {
 	isUnread := binary.NativeEndian.Uint32(s.message[56:]) != 0
-	return (isUnread || !s.isAccepted()) && time.Duration(s.info.Last_data_recv)*time.Millisecond >= waited
+	isNeglected := isUnread || !s.isAccepted()
+	return isNeglected && time.Duration(s.info.Last_data_recv)*time.Millisecond >= waited
 }
 
 // isAccepted reports whether the socket has an inode.

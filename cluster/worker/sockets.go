@@ -66,7 +66,9 @@ func (w *Worker) reportSockets(ctx context.Context, group *sync.WaitGroup, view 
 				joined = append(joined, own.PID)
 			}
 		}
-		if watch := m.sockets; watch != nil && (!isWanted || watch.pid != pid || !slices.Equal(watch.joined, joined) || !slices.Equal(watch.needed, needed)) {
+		old := m.sockets
+		isCurrent := old != nil && isWanted && old.pid == pid && slices.Equal(old.joined, joined) && slices.Equal(old.needed, needed)
+		if old != nil && !isCurrent {
 			m.stopSocketWatch()
 		}
 		if m.sockets == nil && isWanted {

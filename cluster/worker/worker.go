@@ -232,8 +232,10 @@ func (w *Worker) step(ctx context.Context, group *sync.WaitGroup, view *state.Vi
 	assigned := w.assignments(view)
 	for i := range assigned {
 		a := &assigned[i]
-		if last, ok := w.lastReports[a.ID]; ok &&
-			(last.Attempt > a.Last.Attempt || len(a.Renewals) > 0 || w.memory[a.ID] != nil && w.memory[a.ID].Busy) {
+		last, hasReported := w.lastReports[a.ID]
+		isBusy := w.memory[a.ID] != nil && w.memory[a.ID].Busy
+		mayBeAhead := last.Attempt > a.Last.Attempt || len(a.Renewals) > 0 || isBusy
+		if hasReported && mayBeAhead {
 			// The log may not have this report yet, and nothing newer is observed during an action.
 			a.Last = last
 		}

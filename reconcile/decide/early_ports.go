@@ -67,7 +67,8 @@ func (s *serviceDraft) portsWithoutSite(t *state.Task, report *state.Report) (po
 	entrances := converge.Entrances(s.v.ServiceSpec(t.Spec), report)
 	for _, e := range entrances {
 		isRouted := slices.ContainsFunc(entrances, func(o converge.Entrance) bool { return o.IsRoute && o.Port == e.Port })
-		hasSite := isRouted || slices.Contains(checked, e.Port) || isProxy && strings.HasSuffix(e.Port, "/tcp")
+		isProxyPort := isProxy && strings.HasSuffix(e.Port, "/tcp")
+		hasSite := isRouted || slices.Contains(checked, e.Port) || isProxyPort
 		if !hasSite && slices.Contains(report.Sockets.Open, e.Port) {
 			ports = append(ports, e.Port)
 		}

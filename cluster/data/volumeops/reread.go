@@ -89,7 +89,8 @@ func (h *headStart) markForReading(ctx context.Context, p *place) (failure error
 		isUnsettled := !time.Unix(f.stat().Ctim.Unix()).Before(h.settled)
 		hasChangedMeanwhile := isSecondPass && isUnsettled
 		mayHideWrites := !trustsTimes && isWritten
-		if !f.IsDir() && (hasChangedMeanwhile || mayHideWrites) {
+		isSuspect := hasChangedMeanwhile || mayHideWrites
+		if !f.IsDir() && isSuspect {
 			mark(f)
 		}
 		if !trustsTimes {

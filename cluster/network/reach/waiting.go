@@ -74,7 +74,8 @@ func (m *Manager) applyWaits(ctx context.Context, services []endpoints.Service, 
 				}
 			}
 			m.waits[t.ID] = w
-			if !isSuperseded && (w.applied == nil || !w.applied.IsOver()) {
+			isOver := w.applied != nil && w.applied.IsOver()
+			if !isSuperseded && !isOver {
 				wake = plan.Earlier(wake, m.applyWait(ctx, waiter, w, services, s, t, now))
 			}
 		}
@@ -131,7 +132,8 @@ func (m *Manager) applyWait(
 	isEarly := func(p uint16, protocol string) bool { return s.IsOpenEarly(t, endpoints.SocketName(p, protocol)) }
 	if lifetime > 0 {
 		next.Ports = slices.DeleteFunc(slices.Clone(s.Gap.Ports), func(p uint16) bool {
-			return (isAdmitted || isEarly(p, "tcp")) && slices.Contains(open, p)
+			mayOpen := isAdmitted || isEarly(p, "tcp")
+			return mayOpen && slices.Contains(open, p)
 		})
 		next.Own = m.ownDestinations(s, w, next.Ports)
 		wake = plan.Earlier(wake, w.until)

@@ -64,7 +64,8 @@ func bridgeGap(svc endpoints.Service, tasks []*task) {
 		return
 	}
 	for _, t := range tasks {
-		if svc.Gap.Awaits(t.Gen) || t.Gen < svc.Gap.Gen && t.hasContainers() && !t.started().IsZero() {
+		isPredecessor := t.Gen < svc.Gap.Gen && t.hasContainers() && !t.started().IsZero()
+		if svc.Gap.Awaits(t.Gen) || isPredecessor {
 			t.isReady = true
 			t.report.Value.Phase = state.PhaseRunning
 		}

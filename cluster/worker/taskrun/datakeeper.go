@@ -101,7 +101,8 @@ func (j *Job) keepDataBeforeStart(ctx context.Context) error {
 	isRenewed := slices.ContainsFunc(j.Task.Renewing, func(name string) bool {
 		return j.Task.AwaitsRenewal(&j.Task.Last, name) && slices.Contains(j.Action.Containers, idOf(name))
 	})
-	if j.DataKeeper == nil || !isFirstStart && !isRenewed {
+	startsNewVersion := isFirstStart || isRenewed
+	if j.DataKeeper == nil || !startsNewVersion {
 		return nil
 	}
 	j.DataKeeper.BeforeStart(ctx, j.Task.Task, j.imageDigests(nil), func(name string) int {

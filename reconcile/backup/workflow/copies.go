@@ -47,7 +47,8 @@ func (p *planner) planUndo(op volumes.Operation, e state.Entry[state.Undo]) stat
 	undo := e.Value
 	task, _ := p.v.Tasks.Get(undo.Task)
 	for _, c := range state.CopiesOfTask(p.v, op.Stack, undo.Task) {
-		if c.Volume.Node == task.Value.Node && c.IsExclusive && c.IsUsable() && (!c.IsIndirect || undo.WithDatabases) {
+		isCovered := !c.IsIndirect || undo.WithDatabases
+		if c.Volume.Node == task.Value.Node && c.IsExclusive && c.IsUsable() && isCovered {
 			op.Parts = append(op.Parts, checkpoint.CopyPart(p.v, &c))
 		}
 	}
